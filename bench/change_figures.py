@@ -10,15 +10,15 @@ from __future__ import annotations
 
 import sys
 
-from disk_figures import CLUSTERS, rows
-from fault_table import add
+from disk_figures import CLUSTERS, run_tour
+from fault_table import add_fault_row
 
 
 def main() -> int:
     """Measure on the requested clusters. Return 1 if a measurement did not finish."""
     failed = 0
     for cluster in sys.argv[1:] or CLUSTERS:
-        found, code = rows("change_clusters", cluster)
+        found, code = run_tour("change_clusters", cluster)
         for row in found:
             measured, after = row["measured"], row["after_heal"]
             if row["fault"] == "upgrade":
@@ -28,7 +28,7 @@ def main() -> int:
                 answers = "answers" if measured["answers"] else "does not answer"
                 during = f"members are {', '.join(measured['during'])}; before: {', '.join(measured['before'])}; the third {answers}"
                 kept = f"{', '.join(after['members'])}; the new one {'holds' if after['kept'] else 'lacks'} what was written before"
-            add(row["fault"], row["cluster"], row["mechanism"], during, kept)
+            add_fault_row(row["fault"], row["cluster"], row["mechanism"], during, kept)
         failed += code != 0
     return 1 if failed else 0
 

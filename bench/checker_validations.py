@@ -19,44 +19,21 @@ from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
 
-from proof import TOP, Proof
+from validation import TOP, Validation
 
 sys.path.insert(0, str(TOP))
 
-from splitbrain.checkers.list_append import selected
-from splitbrain.checkers.list_append.checker import judge
-from splitbrain.checkers.transactions.txns import read_txns
+from splitbrain.checkers.list_append import fast_verdict
+from splitbrain.checkers.list_append.checker import check_list_txns
+from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.checkers.weak_isolation import fast
-from testkit.checkers import (
-    agreement,
-    compare_linearizable,
-    compare_list_append,
-    compare_monitors,
-    compare_objects,
-    compare_rw_register,
-    compare_sequential,
-    compare_serial,
-    compare_sessions,
-    compare_set_full,
-    compare_staleness,
-    compare_weak_isolation,
-    oracle_linearizable,
-    oracle_list_append,
-    oracle_memory,
-    oracle_monitors,
-    oracle_objects,
-    oracle_rw_register,
-    oracle_serial,
-    oracle_set_full,
-    oracle_weak_isolation,
-    purpose,
-)
+from testkit.checkers import agreement, compare_linearizable, compare_list_append, compare_monitors, compare_objects, compare_rw_register, compare_sequential, compare_serial, compare_sessions, compare_set_full, compare_staleness, compare_weak_isolation, oracle_linearizable, oracle_list_append, oracle_memory, oracle_monitors, oracle_objects, oracle_rw_register, oracle_serial, oracle_set_full, oracle_weak_isolation, special_purpose
 from testkit.checkers.histories_list_append import valid_history
 
 # Averages per history that a batch must reach, if it counts them. Histories that are short, valid and free of crashes would show little.
 MINIMUMS = {"invalid": 0.3, "crashed": 0.2, "ops": 6.0}
 SEED_STRIDE = 10**9  # keeps the histories of different seeds apart
-DEFAULT_CLOCKS = fast.CLOCKS
+DEFAULT_CLOCKS = fast.MAX_CLOCK_ENTRIES
 
 
 class Outcome(NamedTuple):
@@ -149,19 +126,19 @@ def check_list_append_arrays(_: str, seed: int, number: int) -> Outcome:
 
     A third of the histories have up to 120 transactions, and half are corrupted in ways that the generator does not produce.
     """
-    selected.SHARE = 1.0  # use the array path however much of a small history is relevant
+    fast_verdict.MAX_PLAIN_SHARE = 1.0  # use the array path however much of a small history is relevant
     rng = Random(seed * SEED_STRIDE + number)
     if number % 3:
         history = oracle_list_append.random_history(rng)
     else:
         size, stale = rng.choice([rng.randint(1, 30), rng.randint(1, 120)]), rng.choice([0, 0.05, 0.2, 0.5])
         history = valid_history(size, number, rng.randint(2, 6), rng.randint(1, 4), rng.choice([3, 24]), stale)
-    history = compare_list_append.unusual(history, rng) if number % 2 else history
-    txns = read_txns(history)
-    verdict = judge(txns, "strict-serializable")
-    differences = compare_list_append.difference(history, verdict)
+    history = compare_list_append.corrupt_history(history, rng) if number % 2 else history
+    txns = read_list_txns(history)
+    verdict = check_list_txns(txns, "strict-serializable")
+    differences = compare_list_append.diff_paths(history, verdict)
     if not differences and number % 4 == 0:
-        differences = compare_list_append.difference(compare_list_append.by_file(history), verdict)
+        differences = compare_list_append.diff_paths(compare_list_append.with_file_columns(history), verdict)
     crashed = any(txn.outcome == "info" for txn in txns)
     return Outcome(differences, {"txns": len(txns), "invalid": verdict.valid is False, "crashed": crashed}, verdict.counts.keys())
 
@@ -173,7 +150,7 @@ def check_rw_register(_: str, seed: int, number: int) -> Outcome:
     """
     rng = Random(seed * SEED_STRIDE + number)
     compared = compare_rw_register.compare(history := oracle_rw_register.random_history(rng), rng)
-    by_arrays, _ = compare_rw_register.difference(compare_rw_register.unusual(history, rng) if number % 3 == 0 else history)
+    by_arrays, _ = compare_rw_register.diff_paths(compare_rw_register.corrupt_history(history, rng) if number % 3 == 0 else history)
     differences = compared.differences + ([f"two roads: {by_arrays}"] if by_arrays is not None else [])
     return Outcome(differences, _pick(compared, "txns", "invalid", "crashed"), compared.types)
 
@@ -217,15 +194,15 @@ def check_weak_isolation(_: str, seed: int, number: int) -> Outcome:
 
     Every fourth history is also checked without session order, and for a cycle that is shorter than the reported one.
     """
-    compared = compare_weak_isolation.compare(*compare_weak_isolation.drawn(seed * SEED_STRIDE + number), thorough=number % 4 == 0)
+    compared = compare_weak_isolation.compare(*compare_weak_isolation.sample_history(seed * SEED_STRIDE + number), thorough=number % 4 == 0)
     invalid = {f"invalid {level}": level in compared.broken for level in oracle_weak_isolation.LEVELS}
     return Outcome(compared.differences, {**_pick(compared, "txns", "crashed", "unclear"), **invalid}, compared.types)
 
 
 def check_weak_isolation_arrays(_: str, seed: int, number: int) -> Outcome:
     """Compare the array path, reading Plume's text format, with the plain path."""
-    fast.CLOCKS = DEFAULT_CLOCKS if number % 4 else 0  # with 0, causal order is computed in passes instead of with vector clocks
-    difference, anomalies = compare_weak_isolation.difference_of_roads(seed * SEED_STRIDE + number)
+    fast.MAX_CLOCK_ENTRIES = DEFAULT_CLOCKS if number % 4 else 0  # with 0, causal order is computed in passes instead of with vector clocks
+    difference, anomalies = compare_weak_isolation.diff_paths_on_seed(seed * SEED_STRIDE + number)
     return Outcome(difference, {}, anomalies)
 
 
@@ -236,7 +213,7 @@ def check_weak_register(family: str, kind: str, seed: int, number: int) -> Outco
         compared = compare_sequential.compare(history, kind)
         differences, violated = compared.differences, [model for model, invalid in compared.invalid.items() if invalid]
     elif family == "sessions":  # the four guarantees, with each way to order versions in turn
-        compared = compare_sessions.compare(history, kind, compare_sessions.WAYS[number % len(compare_sessions.WAYS)])
+        compared = compare_sessions.compare(history, kind, compare_sessions.OPTION_SETS[number % len(compare_sessions.OPTION_SETS)])
         differences, violated = compared.differences, sorted(compared.invalid)
     else:  # staleness, with a bound of 0 or 1 versions
         differences, exceeded = compare_staleness.compare(history, number % 2)
@@ -249,7 +226,7 @@ def check_weak_register(family: str, kind: str, seed: int, number: int) -> Outco
 def run_purpose(batch: Batch) -> dict[str, Any]:
     """Compare a special-purpose checker's verdicts and anomaly counts with its definition, and verify each witness. The seed is fixed."""
     count = len(batch.numbers)
-    totals, types, differences = purpose.distribution(batch.variant, range(SEED_STRIDE, SEED_STRIDE + count))
+    totals, types, differences = special_purpose.distribution(batch.variant, range(SEED_STRIDE, SEED_STRIDE + count))
     for difference in differences[:5]:
         print(f"    {difference}")
     return {
@@ -267,7 +244,7 @@ def run_purpose(batch: Batch) -> dict[str, Any]:
 def run_agreement(batch: Batch) -> dict[str, Any]:
     """Compare two checkers with each other. Batches alternate between unique and repeated values. The seed is fixed."""
     pair = agreement.PAIRS.get(batch.variant)
-    compare = agreement.implied if pair is None else partial(agreement.agree, pair)
+    compare = agreement.assert_implications if pair is None else partial(agreement.assert_agreement, pair)
     seeds = range(1_000_000 + batch.numbers.start, 1_000_000 + batch.numbers.stop)
     try:
         kinds = compare(batch.index % 2 == 0, seeds)
@@ -297,15 +274,15 @@ VALIDATIONS: dict[str, list[Series]] = {
             25_000,
         )
     ],
-    "objects": [_share(check_object, "found", list(oracle_objects.THINGS), histories=204_000)],
-    "purpose": [Series(run_purpose, "{variant}", list(purpose.CASES))],
+    "objects": [_share(check_object, "found", list(oracle_objects.ORACLE_OBJECTS), histories=204_000)],
+    "purpose": [Series(run_purpose, "{variant}", list(special_purpose.CASES))],
     "register": [_share(check_register, "kinds", oracle_linearizable.KINDS)],
     "rw_register": [Series(partial(tally, check_rw_register, "types"), "seed {seed}, histories {first} to {last}", batch_size=5_000)],
     "serial": [
         Series(
             partial(tally, check_serial, "types"),
             "{variant}, histories {first} to {last}, seed {seed}",
-            list(compare_serial.ROADS),
+            list(compare_serial.PRUNING_MODES),
             5_000,
             rotate=True,
         )
@@ -341,7 +318,7 @@ def main() -> int:
                 cases[label] = partial(series.run, batch)
     if not cases:
         sys.exit(f"no case of {name} matches {' '.join(arguments)!r}")
-    validation = Proof(name)
+    validation = Validation(name)
     for label, run in cases.items():
         validation.run_case(label, run)
     return validation.finish()

@@ -18,9 +18,9 @@ import time
 import uvloop
 from pyroute2 import IPRoute
 
-from splitbrain.harness.clients.side import ClientSide
-from splitbrain.harness.clusters.local.bubble import run_in_bubble
-from splitbrain.harness.target import Node
+from splitbrain.harness.clusters.clients.relay_control import ClientRelay
+from splitbrain.harness.clusters.local.sandbox import run_in_sandbox
+from splitbrain.harness.core.protocols.target import Node
 
 NODE = Node("n1", 0)
 SERVER = """
@@ -34,7 +34,7 @@ async def main():
     await server.serve_forever()
 uvloop.run(main())
 """
-MARKS = """table inet marks {
+NFT_RULES = """table inet marks {
   set cut { type ipv4_addr . inet_service . inet_service; }
   chain out { type filter hook output priority 0; ip daddr . tcp sport . tcp dport @cut drop; }
   chain back { type filter hook input priority 0; ip saddr . tcp dport . tcp sport @cut drop; }
@@ -51,7 +51,7 @@ class Site:
         return "127.0.0.1", self.port
 
 
-async def client(at: tuple[str, int], until: float) -> int:
+async def run_client(at: tuple[str, int], until: float) -> int:
     """Send requests one at a time until the deadline, and return how many were answered."""
     reader, writer = await asyncio.open_connection(*at)
     done = 0
@@ -63,27 +63,27 @@ async def client(at: tuple[str, int], until: float) -> int:
     return done
 
 
-async def rate(at: tuple[str, int], clients: int, seconds: float) -> float:
+async def measure_rate(at: tuple[str, int], clients: int, seconds: float) -> float:
     """Return the requests per second of this many concurrent clients."""
     until = time.monotonic() + seconds
-    return sum(await asyncio.gather(*(client(at, until) for _ in range(clients)))) / seconds
+    return sum(await asyncio.gather(*(run_client(at, until) for _ in range(clients)))) / seconds
 
 
-def nft(words: str) -> None:
+def run_nft(words: str) -> None:
     subprocess.run(["nft", "-f", "-"], input=words, text=True, check=True)
 
 
 async def measure(site: Site, seconds: float) -> None:
-    side = ClientSide(lambda kind, fields: None)
+    side = ClientRelay(lambda kind, fields: None)
     await side.open()
     direct, relayed = site.endpoint(NODE, 1), side.site(site, "n1").endpoint(NODE, 1)
     try:
         for clients in (1, 16):
-            rates = {"directly": await rate(direct, clients, seconds), "through the relay": await rate(relayed, clients, seconds)}
+            rates = {"directly": await measure_rate(direct, clients, seconds), "through the relay": await measure_rate(relayed, clients, seconds)}
             if shutil.which("nft"):
-                nft(MARKS)
-                rates["with marks"] = await rate(direct, clients, seconds)
-                nft("delete table inet marks")
+                run_nft(NFT_RULES)
+                rates["with marks"] = await measure_rate(direct, clients, seconds)
+                run_nft("delete table inet marks")
             for name, per_s in rates.items():
                 print(f"{clients:2} clients {name:18} {per_s:8,.0f} requests/s, {1e6 * clients / per_s:6.0f} µs each", flush=True)
     finally:
@@ -103,4 +103,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(run_in_bubble(main))
+    sys.exit(run_in_sandbox(main))

@@ -15,13 +15,13 @@ import sys
 import tempfile
 from typing import Any
 
-from fault_table import add
-from proof import TOP
+from fault_table import add_fault_row
+from validation import TOP
 
 CLUSTERS = ("local", "docker", "ssh")
 
 
-def words(fault: str, measured: dict[str, Any]) -> str:
+def describe_effect(fault: str, measured: dict[str, Any]) -> str:
     """Return a sentence that describes the measured effect of a fault."""
     if fault == "power":
         return (
@@ -35,14 +35,14 @@ def words(fault: str, measured: dict[str, Any]) -> str:
     return f"{measured['bits_differ']} bits differ, {measured['bytes_missing']} bytes are missing"
 
 
-def words_after(after: dict[str, Any]) -> str:
+def describe_recovery(after: dict[str, Any]) -> str:
     """Return a sentence that describes the state after the fault is healed."""
     if "damage_stays" in after:
         return "the damage stays, the node runs" if after["damage_stays"] else "the damage is gone"
     return f"{', '.join(after['errors']) or 'no error'}; a synced record takes {after['sync_ms']:g} ms"
 
 
-def rows(tour: str, cluster: str) -> tuple[list[dict[str, Any]], int]:
+def run_tour(tour: str, cluster: str) -> tuple[list[dict[str, Any]], int]:
     """Run the module testkit/nemeses/`tour` on a cluster. Return the rows it printed and its exit code."""
     with tempfile.TemporaryDirectory() as folder:
         argv = [sys.executable, "-P", "-m", f"testkit.nemeses.{tour}", cluster, folder]
@@ -54,9 +54,9 @@ def main() -> int:
     """Measure on the requested clusters. Return 1 if a measurement did not finish."""
     failed = 0
     for cluster in sys.argv[1:] or CLUSTERS:
-        found, code = rows("disk_clusters", cluster)
+        found, code = run_tour("disk_clusters", cluster)
         for row in found:
-            add(row["fault"], row["cluster"], row["mechanism"], words(row["fault"], row["measured"]), words_after(row["after_heal"]))
+            add_fault_row(row["fault"], row["cluster"], row["mechanism"], describe_effect(row["fault"], row["measured"]), describe_recovery(row["after_heal"]))
         failed += code != 0
     return 1 if failed else 0
 

@@ -19,17 +19,17 @@ import time
 from pathlib import Path
 from statistics import median
 
-from fault_table import add
-from proof import TOP
+from fault_table import add_fault_row
+from validation import TOP
 
 sys.path.insert(0, str(TOP))
 
-from splitbrain.harness.cluster import Attach
-from splitbrain.harness.plane import ClockChange
-from testkit.harness.docker_clusters import make
+from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
+from testkit.harness.docker_clusters import make_cluster
 
-S = 1_000_000_000
-STATIC = r"""
+NS_PER_S = 1_000_000_000
+STATIC_C_SOURCE = r"""
 #include <stdio.h>
 #include <time.h>
 int main(void) {
@@ -39,22 +39,22 @@ int main(void) {
     }
 }
 """
-STRICT = ["--read-only", "--cap-drop", "ALL", "--user", "65532:65532", "--security-opt", "no-new-privileges"]
-HOST = ["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro"]  # mounts the host's Debian packages into a Debian container
+RESTRICTED_OPTIONS = ["--read-only", "--cap-drop", "ALL", "--user", "65532:65532", "--security-opt", "no-new-privileges"]
+HOST_MOUNTS = ["-v", "/usr:/usr:ro", "-v", "/etc:/etc:ro"]  # mounts the host's Debian packages into a Debian container
 
 
-def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
+def build_programs(folder: Path) -> dict[str, tuple[list[str], str]]:
     """Build the programs that report their time. Return label -> (arguments of `docker run`, why it is unavailable or "")."""
     from testkit.nemeses import clock_programs as languages
 
-    debian = [*HOST, "-v", f"{folder}:/made:ro", "debian:bookworm-slim"]
+    debian = [*HOST_MOUNTS, "-v", f"{folder}:/made:ro", "debian:bookworm-slim"]
     found: dict[str, tuple[list[str], str]] = {"python": ([*debian, "python3", "-c", languages.PYTHON], "")}
     found["node"] = ([*debian, "node", "-e", languages.NODE], "" if shutil.which("node") else "node is not installed")
     found["java"] = ([*debian, "java", "-Xshare:auto", "-cp", "/made", "Clock"], "" if shutil.which("javac") else "javac is not installed")
     if not found["java"][1]:
         (folder / "Clock.java").write_text(languages.JAVA)
         subprocess.run(["javac", "Clock.java"], cwd=folder, check=True)
-    builds = {"static C": ("c", STATIC, ["gcc", "-static", "-O2"]), "static Go": ("go", languages.GO, ["go", "build"])}
+    builds = {"static C": ("c", STATIC_C_SOURCE, ["gcc", "-static", "-O2"]), "static Go": ("go", languages.GO, ["go", "build"])}
     for label, (suffix, text, compiler) in builds.items():
         name, tag = label.split()[1].lower(), f"splitbrain-bench-{suffix}"
         full = f"{label}, FROM scratch, no root, read-only, no capability"
@@ -66,13 +66,13 @@ def programs(folder: Path) -> dict[str, tuple[list[str], str]]:
         subprocess.run([*compiler, "-o", name, f"clock.{suffix}"], cwd=folder, check=True, env=env)
         (folder / "Dockerfile").write_text(f'FROM scratch\nCOPY {name} /clock\nENTRYPOINT ["/clock"]\n')
         subprocess.run(["docker", "build", "-q", "-t", tag, str(folder)], check=True, stdout=subprocess.DEVNULL)
-        found[full] = ([*STRICT, tag], "")
-    redis = [*STRICT, "--tmpfs", "/tmp", *debian, "redis-server", "--save", "", "--dir", "/tmp", "--protected-mode", "no"]
+        found[full] = ([*RESTRICTED_OPTIONS, tag], "")
+    redis = [*RESTRICTED_OPTIONS, "--tmpfs", "/tmp", *debian, "redis-server", "--save", "", "--dir", "/tmp", "--protected-mode", "no"]
     found["redis"] = (redis, "" if shutil.which("redis-server") else "redis-server is not installed")
     return found
 
 
-class Said:
+class ClockProgram:
     """A program in its own container that reports its time: Redis for the TIME command, the others for each line on stdin."""
 
     def __init__(self, name: str, argv: list[str], is_redis: bool) -> None:
@@ -125,9 +125,9 @@ class Said:
         self.process.wait()
 
 
-async def clock(label: str, said: Said, folder: Path) -> None:
+async def measure_program(label: str, said: ClockProgram, folder: Path) -> None:
     """Bump, drift and strobe the program's clock, and add a row with what the program reports."""
-    cluster = make(folder, f"dc{os.getpid()}x{int(time.time() * 10) % 10000}", attach=Attach(containers=(said.name,)))
+    cluster = make_cluster(folder, f"dc{os.getpid()}x{int(time.time() * 10) % 10000}", attach=Attach(containers=(said.name,)))
     await cluster.up()
     try:
         plane, shown = cluster.plane, []
@@ -137,7 +137,7 @@ async def clock(label: str, said: Said, folder: Path) -> None:
             assert found["in_place"], found
 
         for offset in (3600, -5.25):
-            await skew(ClockChange(offset_ns=round(offset * S)))
+            await skew(ClockChange(offset_ns=round(offset * NS_PER_S)))
             shown.append(f"{offset:+g} s: {said.measure_offset():+.4f} s")
             await plane.undo("1")
         await skew(ClockChange(rate=3.0))
@@ -145,34 +145,34 @@ async def clock(label: str, said: Said, folder: Path) -> None:
         await asyncio.sleep(1)
         rate = 1 + (said.measure_offset() - first) / (time.monotonic() - start)
         await plane.undo("1")
-        await skew(ClockChange(strobe_ns=10 * S, strobe_period_ns=S // 5))
+        await skew(ClockChange(strobe_ns=10 * NS_PER_S, strobe_period_ns=NS_PER_S // 5))
         offsets = set()
         for _ in range(40):
             offsets.add(round(said.now() - time.time()))
             await asyncio.sleep(0.017)
         await plane.undo("1")
         measured = f"{', '.join(shown)}; rate 3: {rate:.2f}; strobe of 10 s shows {sorted(offsets)} s"
-        add(f"clock ({label})", "docker", "vDSO patch", measured, f"{said.measure_offset():+.4f} s")
+        add_fault_row(f"clock ({label})", "docker", "vDSO patch", measured, f"{said.measure_offset():+.4f} s")
     finally:
         await cluster.down()
 
 
-async def clocks(folder: Path, only: list[str]) -> None:
+async def measure_programs(folder: Path, only: list[str]) -> None:
     """Measure the programs in `only`, or all available ones if it is empty."""
-    for number, (label, (argv, why)) in enumerate(programs(folder).items()):
+    for number, (label, (argv, why)) in enumerate(build_programs(folder).items()):
         if only and label.split(",")[0] not in only:
             continue
         if why:
             print(f"  clock of {label}: {why}", flush=True)
             continue
-        said = Said(f"bench-clock-{os.getpid()}-{number}", argv, label == "redis")
+        said = ClockProgram(f"bench-clock-{os.getpid()}-{number}", argv, label == "redis")
         try:
-            await clock(label, said, folder)
+            await measure_program(label, said, folder)
         finally:
             said.close()
 
 
-def forget() -> None:
+def remove_images() -> None:
     """Remove the images that this script built."""
     subprocess.run(["docker", "rmi", "-f", "splitbrain-bench-c", "splitbrain-bench-go"], capture_output=True)
 
@@ -183,9 +183,9 @@ async def measure(only: list[str]) -> None:
         folder = Path(temporary)
         folder.chmod(0o755)  # containers that run as another user must read it
         try:
-            await clocks(folder, only)
+            await measure_programs(folder, only)
         finally:
-            forget()
+            remove_images()
 
 
 if __name__ == "__main__":

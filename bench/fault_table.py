@@ -9,36 +9,36 @@ from __future__ import annotations
 import json
 import sys
 
-from proof import FIGURES, TOP, commit
+from validation import FIGURES, TOP, describe_commit
 
-ROWS = FIGURES / "faults.jsonl"
+ROWS_FILE = FIGURES / "faults.jsonl"
 PAGE = TOP / "docs" / "faults.md"
 BEGIN, END = "<!-- measured faults: python bench/fault_table.py -->", "<!-- end of measured faults -->"
 COLUMNS = ("fault", "cluster", "mechanism", "measured", "after_heal")
 
 
-def add(fault: str, cluster: str, mechanism: str, measured: str, after_heal: str) -> None:
+def add_fault_row(fault: str, cluster: str, mechanism: str, measured: str, after_heal: str) -> None:
     """Store and print one row. Its texts appear in the documentation as they are."""
     row = dict(zip(COLUMNS, (fault, cluster, mechanism, measured, after_heal), strict=True))
     FIGURES.mkdir(exist_ok=True)
-    with ROWS.open("a") as file:
-        file.write(json.dumps({**row, "commit": commit()}) + "\n")
+    with ROWS_FILE.open("a") as file:
+        file.write(json.dumps({**row, "commit": describe_commit()}) + "\n")
     print(f"  {fault} on {cluster}: {measured}; after: {after_heal}", flush=True)
 
 
-def newest() -> list[dict[str, str]]:
+def read_newest_rows() -> list[dict[str, str]]:
     """Return the newest row of each fault and cluster, sorted by fault."""
     rows: dict[tuple[str, str], dict[str, str]] = {}
-    for line in ROWS.read_text().splitlines() if ROWS.is_file() else ():
+    for line in ROWS_FILE.read_text().splitlines() if ROWS_FILE.is_file() else ():
         row = json.loads(line)
         rows[row["fault"], row["cluster"]] = row
     return [rows[key] for key in sorted(rows)]
 
 
-def table() -> str:
+def format_table() -> str:
     """Return the rows as a Markdown table."""
     lines = ["| fault | cluster | mechanism | measured from outside | after the heal |", "|---|---|---|---|---|"]
-    lines += ["| " + " | ".join(row[column].replace("|", "/") for column in COLUMNS) + " |" for row in newest()]
+    lines += ["| " + " | ".join(row[column].replace("|", "/") for column in COLUMNS) + " |" for row in read_newest_rows()]
     return "\n".join(lines)
 
 
@@ -50,8 +50,8 @@ def main() -> int:
         return 1
     before, rest = page.split(BEGIN, 1)
     after = rest.split(END, 1)[1]
-    PAGE.write_text(f"{before}{BEGIN}\n{table()}\n{END}{after}")
-    print(f"{len(newest())} rows")
+    PAGE.write_text(f"{before}{BEGIN}\n{format_table()}\n{END}{after}")
+    print(f"{len(read_newest_rows())} rows")
     return 0
 
 

@@ -16,18 +16,18 @@ TOKENS = [
     b'"', b"{", b"}", b"[", b"]", b",", b":", b"\n", b"\x00", b"\xff", b"-", b"1e999", b"null", b"nil", b"true", b"NaN", b"\\u0000", b"\\",
     b'"type":"ok"', b":type :ok", b'"process":null', b"#{", b"#_", b"9" * 500, b"[" * 40, b"w(1,1,1,1)", b"r 1 1", b"-----", b"enq 1 2 3",
 ]  # fmt: skip
-ODD = [
+ODD_VALUES = [
     "null", "true", "-1", "1.5", "1e400", "9" * 400, '""', '"x"', "[]", "{}", "[[]]", "[null]", '{"key":1}', '{"key":1,"value":2}', "[1,2]",
     '[["r",1,null]]', '[["w",1,1]]', '[["append",1,1]]', '[["r",1,[1,1]]]', '[["r"]]', '[["r",{},[]]]', '[1,[2,3]]', '"\\u0000"',
     "[" * 99 + "]" * 99,
 ]  # fmt: skip
-FS = [
+FUNCTIONS = [
     "read", "write", "cas", "txn", "add", "remove", "enqueue", "dequeue", "push", "pop", "insert", "poll", "acquire", "release", "get",
     "put", "append", "transfer", "generate", "watch", "send", "drain", "dump", "",
 ]  # fmt: skip
 
 
-def samples(corpora: Path) -> list[tuple[str, bytes]]:
+def load_samples(corpora: Path) -> list[tuple[str, bytes]]:
     """Return (name, bytes) of small real files in all formats, and of one generated history in our format for each function."""
     found = [
         (str(path.relative_to(corpora)), path.read_bytes())
@@ -35,15 +35,15 @@ def samples(corpora: Path) -> list[tuple[str, bytes]]:
         if path.is_file() and path.stat().st_size < 60_000 and path.name != "manifest.tsv"
     ]
     rng = random.Random(0)
-    return found[:: max(1, len(found) // 60)] + [(f"ours-{f}", _ours(rng, [f, rng.choice(FS)])) for f in FS]
+    return found[:: max(1, len(found) // 60)] + [(f"ours-{f}", _make_sample(rng, [f, rng.choice(FUNCTIONS)])) for f in FUNCTIONS]
 
 
-def _ours(rng: random.Random, fs: list[str]) -> bytes:
+def _make_sample(rng: random.Random, fs: list[str]) -> bytes:
     lines, index = [], 0
     for process in range(12):
         f = rng.choice(fs)
         for type_ in ("invoke", rng.choice(["ok", "ok", "fail", "info"])):
-            lines.append(LINE % (index, index, process, type_.encode(), f.encode(), rng.choice(ODD[:20]).encode()))
+            lines.append(LINE % (index, index, process, type_.encode(), f.encode(), rng.choice(ODD_VALUES[:20]).encode()))
             index += 1
     return b"".join(lines)
 
@@ -51,7 +51,7 @@ def _ours(rng: random.Random, fs: list[str]) -> bytes:
 def garbage(seed: int, corpora: Path) -> Iterator[tuple[str, bytes]]:
     """Yield (name, bytes) endlessly. The name says how the file was generated."""
     rng = random.Random(seed)
-    real = samples(corpora)
+    real = load_samples(corpora)
     makers = (_changed, _changed, _cut, _spliced, _random, _nested, _wrong_types, _nearly, _nearly, _nearly, _nearly)
     number = 0
     while True:
@@ -87,25 +87,25 @@ def _nested(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> b
     depth = rng.choice([50, 500, 100_000])
     opener, closer = rng.choice([(b"[", b"]"), (b'{"a":', b"}"), (b"{:a ", b"}"), (b"#{", b"}")])
     inner = opener * depth + b"1" + closer * depth
-    return inner if rng.random() < 0.3 else LINE % (0, 0, 0, b"invoke", rng.choice(FS).encode(), inner)
+    return inner if rng.random() < 0.3 else LINE % (0, 0, 0, b"invoke", rng.choice(FUNCTIONS).encode(), inner)
 
 
 def _wrong_types(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> bytes:
-    fields = {"index": "0", "time": "0", "process": "0", "type": '"invoke"', "f": json.dumps(rng.choice(FS)), "value": rng.choice(ODD)}
+    fields = {"index": "0", "time": "0", "process": "0", "type": '"invoke"', "f": json.dumps(rng.choice(FUNCTIONS)), "value": rng.choice(ODD_VALUES)}
     lines = []
     for index in range(rng.randint(1, 9)):
         line = dict(
             fields, index=str(index), process=str(index % 3), type=json.dumps(["invoke", "invoke", "invoke", "ok", "info"][index % 5])
         )
         for field in rng.sample(sorted(line), rng.choice([0, 0, 1, 2])):
-            line[field] = rng.choice(ODD)
+            line[field] = rng.choice(ODD_VALUES)
         if rng.random() < 0.5:
-            line["value"] = rng.choice(ODD)
+            line["value"] = rng.choice(ODD_VALUES)
         lines.append("{" + ",".join(f'"{field}":{value}' for field, value in line.items()) + "}")
     return ("\n".join(lines) + "\n").encode()
 
 
-SHAPES: dict[str, tuple[list[str], list[str]]] = {  # f -> values of invocations, values of completions
+VALUES_BY_FUNCTION: dict[str, tuple[list[str], list[str]]] = {  # f -> values of invocations, values of completions
     "read": (["null"], ["null", "1", "2", "[1,2]", "[]", '{"a":3,"b":7}']),
     "write": (["1", "2"], ["1"]),
     "cas": (["[1,2]", "[2,1]"], ["[1,2]"]),
@@ -148,7 +148,7 @@ def _nearly(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> b
         type_, shapes = ("invoke", 0) if not f else (rng.choice(["ok", "ok", "ok", "fail", "info"]), 1)
         if not f:
             f = open_[process] = rng.choice(family)
-        value = rng.choice(ODD) if rng.random() < 0.02 else rng.choice(SHAPES[f][shapes])
+        value = rng.choice(ODD_VALUES) if rng.random() < 0.02 else rng.choice(VALUES_BY_FUNCTION[f][shapes])
         value = f'{{"key":"k","value":{value}}}' if keyed and f != "txn" else value
         lines.append(LINE % (index, index, process, type_.encode(), f.encode(), value.encode()))
     return b"".join(lines)

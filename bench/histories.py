@@ -18,7 +18,7 @@ from typing import Any
 Event = tuple[str, int, list[list[Any]]]  # type, process, micro-ops
 
 
-def transactions(
+def generate_transactions(
     kind: str, count: int, clients: int = 20, live: int = 10, most: int = 32, anomaly: str = "", rate: float = 0.0, seed: int = 1
 ) -> Iterator[Event]:
     """Yield invocations and completions in order. The module's docstring describes the arguments."""
@@ -93,17 +93,17 @@ def transactions(
 def write_txns(path: Path, kind: str, count: int, format: str = "jsonl", **options: Any) -> None:
     """Write a file of transactions. The options are those of `generate_transactions`."""
     with path.open("w", buffering=1 << 20) as file:
-        for index, (type_, process, mops) in enumerate(transactions(kind, count, **options)):
-            file.write(_line(format, index, type_, process, "txn", _mops(mops, format)))
+        for index, (type_, process, mops) in enumerate(generate_transactions(kind, count, **options)):
+            file.write(_format_line(format, index, type_, process, "txn", _format_mops(mops, format)))
 
 
-def _line(format: str, index: int, type_: str, process: int, f: str, value: str) -> str:
+def _format_line(format: str, index: int, type_: str, process: int, f: str, value: str) -> str:
     if format == "edn":
         return f"{{:index {index}, :time {index * 1000}, :type :{type_}, :process {process}, :f :{f}, :value {value}}}\n"
     return f'{{"index":{index},"time":{index * 1000},"process":{process},"type":"{type_}","f":"{f}","value":{value}}}\n'
 
 
-def _mops(mops: list[list[Any]], format: str) -> str:
+def _format_mops(mops: list[list[Any]], format: str) -> str:
     separator, nil = (" ", "nil") if format == "edn" else (",", "null")
     texts = []
     for f, key, value in mops:
@@ -142,7 +142,7 @@ def write_kv(path: Path, count: int, keys: int, clients: int = 20, format: str =
             else:
                 f, key, value, _ = call
                 state[client], type_, running = None, "ok", running - 1
-            file.write(_line(format, index, type_, client, f, f"[{key}{separator}{nil if value is None else value}]"))
+            file.write(_format_line(format, index, type_, client, f, f"[{key}{separator}{nil if value is None else value}]"))
             index += 1
 
 
@@ -153,7 +153,7 @@ def write_plume(path: Path, count: int, clients: int = 20, seed: int = 1) -> Non
     """
     logs: dict[int, list[list[list[Any]]]] = {}
     client = list(range(clients))  # process -> client; after an unknown outcome, a client continues as a new process
-    for type_, process, mops in transactions("rw", count, clients, seed=seed):
+    for type_, process, mops in generate_transactions("rw", count, clients, seed=seed):
         if type_ == "ok":
             logs.setdefault(client[process], []).append(mops)
         elif type_ == "info":

@@ -17,45 +17,45 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from proof import TOP, Proof, named, number, splitbrain
+from validation import TOP, Validation, select_cases, read_int_option, run_splitbrain
 
-from splitbrain.harness.search.book import Book
+from splitbrain.harness.experiments.search.corpus import Corpus
 
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
-SET, BUILD = "--workload set --healthy 2", "bench/own_build.py:"
+SET_WORKLOAD, OWN_BUILD = "--workload set --healthy 2", "bench/own_build.py:"
 PUBLISHED = {  # name -> description, source, and the arguments of a run that may reproduce it
     "nats-7549": (
         "NATS: flipped bits in the message files of a minority lose writes, even if each is synced",
         f"{NATS}7549",
-        f"nats {SET} -o version=2.12.1 -o sync=always --schedule bench/schedules/damaged-blocks.toml --time-limit 25",
+        f"nats {SET_WORKLOAD} -o version=2.12.1 -o sync=always --schedule bench/schedules/damaged-blocks.toml --time-limit 25",
     ),
     "nats-7545": (
         "NATS: changes of members under kills and partitions lose writes, even if each is synced",
         f"{NATS}7545",
-        f"nats {SET} -o version=2.12.1 -o sync=always -o admin=true -o replicas=5 --nodes 5 --rate 50 "
+        f"nats {SET_WORKLOAD} -o version=2.12.1 -o sync=always -o admin=true -o replicas=5 --nodes 5 --rate 50 "
         "--schedule bench/schedules/removal-under-faults.toml --time-limit 80",
     ),
     "nats-6888": (
         "NATS 2.10.20 forgets a stream after some kills",
         f"{NATS}6888",
-        f"{BUILD}NatsBuild -o program=nats-server-2.10.20 {SET} -o sync=always --rate 50 "
+        f"{OWN_BUILD}NatsBuild -o program=nats-server-2.10.20 {SET_WORKLOAD} -o sync=always --rate 50 "
         "--schedule bench/schedules/kill-some.toml --time-limit 90",
     ),
     "nats-6888-control": (
         "its control: 2.10.26, which has the fix",
         f"{NATS}6888",
-        f"nats -o version=2.10.26 {SET} -o sync=always --rate 50 --schedule bench/schedules/kill-some.toml --time-limit 90",
+        f"nats -o version=2.10.26 {SET_WORKLOAD} -o sync=always --rate 50 --schedule bench/schedules/kill-some.toml --time-limit 90",
     ),
     "etcd-19179": (
         "etcd 3.5.16: a watch misses a delete at the revision of a compaction, after a restart",
         f"{ETCD}19179",
-        f"{BUILD}EtcdBuild -o program=etcd-3.5.16 --workload watch -w deletes=0.5 --nodes 1 -o compaction=1 --schedule kill-all-fast "
+        f"{OWN_BUILD}EtcdBuild -o program=etcd-3.5.16 --workload watch -w deletes=0.5 --nodes 1 -o compaction=1 --schedule kill-all-fast "
         "--rate 30 --healthy 2 --time-limit 90",
     ),
     "postgres-18": (
         "PostgreSQL 18.4 allows write skew at SERIALIZABLE, with INSERT ... ON CONFLICT",
         "https://hackorum.dev/topics/139733",
-        f"{BUILD}PostgresBuild -o program=postgres-18.4 --nodes 1 -o isolation=serializable --consistency serializable --rate 3000 "
+        f"{OWN_BUILD}PostgresBuild -o program=postgres-18.4 --nodes 1 -o isolation=serializable --consistency serializable --rate 3000 "
         "--concurrency 16 --healthy 2 --time-limit 60",
     ),
     "patroni-3194": (
@@ -87,7 +87,7 @@ PUBLISHED = {  # name -> description, source, and the arguments of a run that ma
     "galera-kill-partition": (
         "Galera loses writes under kills and partitions, even if each commit is synced",
         "https://jepsen.io/blog/2026-03-16-mariadb-galera-cluster-12.1.2",
-        f"mariadb --cluster docker {SET} -o topology=galera --nemesis kill,partition --time-limit 30",
+        f"mariadb --cluster docker {SET_WORKLOAD} -o topology=galera --nemesis kill,partition --time-limit 30",
     ),
 }
 SEARCHES = {
@@ -100,9 +100,9 @@ SEARCHES = {
 }
 
 
-def published(name: str, seed: int) -> dict[str, Any]:
+def try_published(name: str, seed: int) -> dict[str, Any]:
     """Run one attempt to reproduce a published finding, and return its figures."""
-    code, output, _ = splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
+    code, output, _ = run_splitbrain("run", *shlex.split(PUBLISHED[name][2]), "--seed", str(seed), "--quiet", "--json", timeout_s=1200)
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
     if not results:
         return {"passed": False, "exit": code, "said": output.splitlines()[-3:]}
@@ -110,12 +110,12 @@ def published(name: str, seed: int) -> dict[str, Any]:
     return {**figures, **{key: results[key] for key in ("valid", "broken", "reason")}}
 
 
-def search(name: str, limit_s: int) -> dict[str, Any]:
+def run_search(name: str, limit_s: int) -> dict[str, Any]:
     """Start or continue a search, and return the figures of all its runs so far."""
     words = [*shlex.split(SEARCHES[name]), "--for", f"{limit_s}s", "--name", name, "--no-shrink"]
-    code, output, _ = splitbrain("search", *words, timeout_s=limit_s + 1200)
+    code, output, _ = run_splitbrain("search", *words, timeout_s=limit_s + 1200)
     print(output, flush=True)
-    corpus = Book(TOP / "store" / f"search-{name}" / "runs.jsonl")
+    corpus = Corpus(TOP / "store" / f"search-{name}" / "runs.jsonl")
     if code not in (0, 1) or not corpus.runs:
         return {"passed": False, "said": output.splitlines()[-3:]}
     figures = {"passed": True, "search": name, "line": SEARCHES[name], "runs": len(corpus.runs), "searched_s": corpus.runs[-1].at_s}
@@ -129,10 +129,10 @@ def search(name: str, limit_s: int) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation, names, jobs, limit_s = Proof("hunt"), named([*PUBLISHED, *SEARCHES]), number("jobs", 1), number("for", 600)
-    seeds = range(1, number("runs", 3) + 1)
-    cases = {f"search {name}, {limit_s} s": partial(search, name, limit_s) for name in names if name in SEARCHES}
-    cases |= {f"{name}, seed {seed}": partial(published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
+    validation, names, jobs, limit_s = Validation("hunt"), select_cases([*PUBLISHED, *SEARCHES]), read_int_option("jobs", 1), read_int_option("for", 600)
+    seeds = range(1, read_int_option("runs", 3) + 1)
+    cases = {f"search {name}, {limit_s} s": partial(run_search, name, limit_s) for name in names if name in SEARCHES}
+    cases |= {f"{name}, seed {seed}": partial(try_published, name, seed) for seed in seeds for name in names if name in PUBLISHED}
     with ThreadPoolExecutor(jobs) as pool:
         list(pool.map(validation.run_case, cases, cases.values()))
     return validation.finish()

@@ -14,14 +14,14 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from proof import TOP
+from validation import TOP
 
 sys.path.insert(0, str(TOP))
 from splitbrain.nemeses.agent.clock import clocks
 
-GROUPS = "/sys/fs/cgroup"
+CGROUP_ROOT = "/sys/fs/cgroup"
 # Kinds that remain until `splitbrain heal` if the agent and its watchdog are both killed (see docs/faults.md).
-ONLY_HEAL = {
+NEED_HEAL = {
     "stopped",
     "clock",
     "cpu",
@@ -32,10 +32,10 @@ ONLY_HEAL = {
     "dead disk",
 }
 UNLIMITED = 1 << 60  # bytes; cgroup v1 reports "no limit" as a number near 2^63
-FEW_FDS = 300  # a lower limit must come from the fault, since no default is below 1024
+MIN_NORMAL_FD_LIMIT = 300  # a lower limit must come from the fault, since no default is below 1024
 
 
-def said(*argv: str) -> str:
+def read_output(*argv: str) -> str:
     """Return a command's stdout, or "" if the program is not installed."""
     try:
         return subprocess.run(argv, capture_output=True, text=True).stdout
@@ -43,15 +43,15 @@ def said(*argv: str) -> str:
         return ""
 
 
-def containers(run: str, role: str) -> list[str]:
+def list_containers(run: str, role: str) -> list[str]:
     """Return the ids of the run's running containers that have this role ("" for any role)."""
     labels = ["--filter", f"label=splitbrain.run={run}", *(["--filter", f"label=splitbrain.role={role}"] if role else [])]
-    return said("docker", "ps", "-q", "--no-trunc", *labels).split()
+    return read_output("docker", "ps", "-q", "--no-trunc", *labels).split()
 
 
-def nodes(run: str) -> list[int]:
+def find_node_pids(run: str) -> list[int]:
     """Return the pids of the run's nodes: processes in its containers, or with the local cluster's environment variables."""
-    ids = [each for each in containers(run, "") if each not in containers(run, "helper")]
+    ids = [each for each in list_containers(run, "") if each not in list_containers(run, "helper")]
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -64,10 +64,10 @@ def nodes(run: str) -> list[int]:
     return found
 
 
-def agents(run: str, harness: int) -> list[int]:
+def find_agent_pids(run: str, harness: int) -> list[int]:
     """Return the pids of the agent, its watchdog and their children, whether below the harness or in the helper container."""
-    helpers = containers(run, "helper")
-    below = set(descendants(harness))
+    helpers = list_containers(run, "helper")
+    below = set(find_descendants(harness))
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
@@ -77,17 +77,17 @@ def agents(run: str, harness: int) -> list[int]:
     return sorted(found)
 
 
-def parent(pid: int) -> int:
+def read_parent_pid(pid: int) -> int:
     """Return the pid of a process's parent."""
     return int(Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[1])
 
 
-def descendants(pid: int) -> list[int]:
+def find_descendants(pid: int) -> list[int]:
     """Return the pids of all descendants of a process."""
     children: dict[int, list[int]] = {}
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            children.setdefault(parent(int(folder.name)), []).append(int(folder.name))
+            children.setdefault(read_parent_pid(int(folder.name)), []).append(int(folder.name))
     found: list[int] = []
     todo = [pid]
     while todo:
@@ -97,25 +97,25 @@ def descendants(pid: int) -> list[int]:
     return found
 
 
-def traces(run: str, more: list[int] | None = None) -> list[str]:
+def find_traces(run: str, more: list[int] | None = None) -> list[str]:
     """Return a trace for each effect of the run that is active. `more` lists further pids whose network namespaces are inspected."""
-    found = [f"helper: {each[:12]}" for each in containers(run, "helper")]
-    pids = nodes(run)
-    found += _network(run, [os.getpid(), *pids, *(more or [])])
+    found = [f"helper: {each[:12]}" for each in list_containers(run, "helper")]
+    pids = find_node_pids(run)
+    found += _find_network_traces(run, [os.getpid(), *pids, *(more or [])])
     for pid in pids:
         with contextlib.suppress(OSError, ValueError, StopIteration):
-            found += _process(pid)
-    for group in sorted({group for pid in pids for group in _groups(pid)}):
-        found += _limits(group)
-    return sorted(set(found + _disks(pids)))
+            found += _find_process_traces(pid)
+    for group in sorted({group for pid in pids for group in _find_cgroups(pid)}):
+        found += _find_cgroup_traces(group)
+    return sorted(set(found + _find_disk_traces(pids)))
 
 
-def kinds(found: list[str]) -> set[str]:
+def extract_kinds(found: list[str]) -> set[str]:
     """Return the kinds of the given traces."""
     return {line.partition(":")[0] for line in found}
 
 
-def _network(run: str, pids: list[int]) -> list[str]:
+def _find_network_traces(run: str, pids: list[int]) -> list[str]:
     namespaces: dict[str, int] = {}
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -124,18 +124,18 @@ def _network(run: str, pids: list[int]) -> list[str]:
     for pid in namespaces.values():
         enter = ("nsenter", f"--net=/proc/{pid}/ns/net")
         table = ""
-        for line in said(*enter, "nft", "list", "ruleset").splitlines():
+        for line in read_output(*enter, "nft", "list", "ruleset").splitlines():
             table = line if line.startswith("table ") else table
             if f"splitbrain_{run}" in table and "expires" in line:
                 found.append(f"cut: {' '.join(line.split())[:70]}")
-        for line in said(*enter, "tc", "qdisc").splitlines():
+        for line in read_output(*enter, "tc", "qdisc").splitlines():
             if any(word in line for word in ("netem", "clsact", "ingress")):
                 found.append(f"tc: {line[:70]}")
-        found += [f"cut: rule {line[:60]}" for line in said(*enter, "ip", "rule").splitlines() if "blackhole" in line]
+        found += [f"cut: rule {line[:60]}" for line in read_output(*enter, "ip", "rule").splitlines() if "blackhole" in line]
     return found
 
 
-def _process(pid: int) -> Iterator[str]:
+def _find_process_traces(pid: int) -> Iterator[str]:
     name = f"{pid} {Path(f'/proc/{pid}/comm').read_text().strip()}"
     if Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "T":
         yield f"stopped: {name}"
@@ -143,7 +143,7 @@ def _process(pid: int) -> Iterator[str]:
         if clocks.is_patched(pid):
             yield f"clock: {name}"
     soft, _ = resource.prlimit(pid, resource.RLIMIT_NOFILE)
-    if 0 <= soft < FEW_FDS:
+    if 0 <= soft < MIN_NORMAL_FD_LIMIT:
         yield f"fds: {name}, {soft}"
     ours = (os.sched_getscheduler(0), os.getpriority(os.PRIO_PROCESS, 0))
     for task in os.listdir(f"/proc/{pid}/task"):
@@ -152,18 +152,18 @@ def _process(pid: int) -> Iterator[str]:
             break
 
 
-def _groups(pid: int) -> list[str]:
+def _find_cgroups(pid: int) -> list[str]:
     found = []
     with contextlib.suppress(OSError):
         for line in Path(f"/proc/{pid}/cgroup").read_text().splitlines():
             _, names, path = line.split(":", 2)
             for name in (names.removeprefix("name="), names.split(",")[0]):
-                if path != "/" and os.path.isdir(f"{GROUPS}/{name}{path}"):
-                    found.append(f"{GROUPS}/{name}{path}")
+                if path != "/" and os.path.isdir(f"{CGROUP_ROOT}/{name}{path}"):
+                    found.append(f"{CGROUP_ROOT}/{name}{path}")
     return found
 
 
-def _limits(group: str) -> Iterator[str]:
+def _find_cgroup_traces(group: str) -> Iterator[str]:
     def value(file: str) -> str:
         try:
             return Path(group, file).read_text().strip()
@@ -179,7 +179,7 @@ def _limits(group: str) -> Iterator[str]:
         yield f"slow disk: {group[-60:]}"
 
 
-def _disks(pids: list[int]) -> list[str]:
+def _find_disk_traces(pids: list[int]) -> list[str]:
     """Return traces for the nodes' loop devices that are full, or on which creating a file fails."""
     seen: set[str] = set()
     found = []
@@ -203,15 +203,15 @@ def _disks(pids: list[int]) -> list[str]:
     return found
 
 
-def remains(run: str) -> list[str]:
+def find_leftovers(run: str) -> list[str]:
     """Return what a run may leave until `splitbrain heal`: containers, networks, volumes, nft tables, loop devices and cgroups."""
     label = f"label=splitbrain.run={run}"
     found = [
         f"{kind}: {each}"
         for kind, argv in (("container", ["ps", "-aq"]), ("network", ["network", "ls", "-q"]), ("volume", ["volume", "ls", "-q"]))
-        for each in said("docker", *argv, "--filter", label).split()
+        for each in read_output("docker", *argv, "--filter", label).split()
     ]
-    found += [f"table: {line}" for line in said("nft", "list", "tables").splitlines() if f"splitbrain_{run}" in line]
-    found += [f"loop device: {line.strip()[:90]}" for line in said("losetup", "-a").splitlines() if run in line]
-    found += [f"group: {path}" for path in Path(GROUPS).glob(f"*/**/splitbrain_{run}*")]
+    found += [f"table: {line}" for line in read_output("nft", "list", "tables").splitlines() if f"splitbrain_{run}" in line]
+    found += [f"loop device: {line.strip()[:90]}" for line in read_output("losetup", "-a").splitlines() if run in line]
+    found += [f"group: {path}" for path in Path(CGROUP_ROOT).glob(f"*/**/splitbrain_{run}*")]
     return found

@@ -16,18 +16,18 @@ import sys
 import time
 from typing import Any
 
-from fault_table import add
-from proof import FIGURES, TOP, commit
+from fault_table import add_fault_row
+from validation import FIGURES, TOP, describe_commit
 
 sys.path.insert(0, str(TOP))
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from testkit.nemeses.lab import NET, Lab
-from testkit.nemeses.link_talk import Far, ask
+from testkit.nemeses.link_talk import EchoServer, measure_link
 
-TWO = NET + "2"
-CUTS = 20
-BOTH, THERE = [("n1", "n2"), ("n2", "n1")], [("n1", "n2")]
-BEATS = """
+N2_ADDRESS = NET + "2"
+PARTITION_COUNT = 20
+BOTH_WAYS, ONE_WAY = [("n1", "n2"), ("n2", "n1")], [("n1", "n2")]
+HEARTBEAT_SCRIPT = """
 import json, os, select, socket, sys, time
 me, net = sys.argv[1], sys.argv[2]
 made = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -59,12 +59,12 @@ def spawn(lab: Lab, node: str, program: str, *arguments: str) -> subprocess.Pope
     return process
 
 
-async def quality(lab: Lab, plane: AgentPlane) -> None:
+async def measure_degraded_links(lab: Lab, plane: AgentPlane) -> None:
     """Add a row for each way of degrading a link."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
 
     def udp(number: int = 300) -> dict[str, Any]:
-        return ask(near, TWO, "udp", number)
+        return measure_link(near, N2_ADDRESS, "udp", number)
 
     def describe_healed() -> str:
         seen = udp(100)
@@ -77,88 +77,88 @@ async def quality(lab: Lab, plane: AgentPlane) -> None:
         measured = describe()
         figures = await plane.undo("1")
         assert figures["in_place"] and figures["exercised"], figures
-        add(fault, "local", found["mechanism"], measured, describe_healed())
+        add_fault_row(fault, "local", found["mechanism"], measured, describe_healed())
 
-    with Far(far, TWO):
+    with EchoServer(far, N2_ADDRESS):
         await row(
             "delay 50 ms, both ways",
-            BOTH,
+            BOTH_WAYS,
             lambda: "round trip {rtt_ms:.1f} ms ({least_ms:.1f} to {most_ms:.1f})".format(**udp(100)),
             delay_ms=50,
         )
         await row(
             "delay 50 ms, jitter 10 ms, both ways",
-            BOTH,
+            BOTH_WAYS,
             lambda: "round trip {rtt_ms:.1f} ms ({least_ms:.1f} to {most_ms:.1f})".format(**udp(100)),
             delay_ms=50,
             jitter_ms=10,
         )
         await row(
-            "loss 20 % in bursts", THERE, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2, correlation=0.75
+            "loss 20 % in bursts", ONE_WAY, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2, correlation=0.75
         )
-        await row("loss 20 %", THERE, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2)
-        await row("duplicate 20 %", THERE, lambda: f"{udp(1000)['copies'] / 10:.1f} % of 1000 datagrams twice", duplicate=0.2)
+        await row("loss 20 %", ONE_WAY, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2)
+        await row("duplicate 20 %", ONE_WAY, lambda: f"{udp(1000)['copies'] / 10:.1f} % of 1000 datagrams twice", duplicate=0.2)
         await row(
             "reorder 20 %, delay 50 ms",
-            THERE,
+            ONE_WAY,
             lambda: "{overtaken} of 300 datagrams overtaken, {least_ms:.1f} to {most_ms:.1f} ms".format(**udp()),
             reorder=0.2,
             delay_ms=50,
         )
         await row(
             "corrupt 20 %",
-            THERE,
+            ONE_WAY,
             lambda: "of 1000 datagrams without checksum {came} whole, {broken} broken, the rest dropped".format(**udp(1000)),
             corrupt=0.2,
         )
         for kbit, size in ((1000, 300_000), (10_000, 3_000_000)):
             await row(
-                f"rate {kbit} kbit/s", THERE, lambda size=size: f"{ask(near, TWO, 'bulk', size)['kbit']:.0f} kbit/s of TCP", rate_kbit=kbit
+                f"rate {kbit} kbit/s", ONE_WAY, lambda size=size: f"{measure_link(near, N2_ADDRESS, 'bulk', size)['kbit']:.0f} kbit/s of TCP", rate_kbit=kbit
             )
-        fast = ask(near, TWO, "bulk", 200_000_000)["kbit"] / 1e6
-        assert (await plane.shape("1", BOTH, delay_ms=0.001))["in_place"]
-        slow = ask(near, TWO, "bulk", 30_000_000)["kbit"] / 1e6
+        fast = measure_link(near, N2_ADDRESS, "bulk", 200_000_000)["kbit"] / 1e6
+        assert (await plane.shape("1", BOTH_WAYS, delay_ms=0.001))["in_place"]
+        slow = measure_link(near, N2_ADDRESS, "bulk", 30_000_000)["kbit"] / 1e6
         await plane.undo("1")
-        add("a link that is carried, not worsened", "local", "userspace", f"{slow:.2f} Gbit/s of TCP", f"{fast:.2f} Gbit/s of TCP")
+        add_fault_row("a link that is carried, not worsened", "local", "userspace", f"{slow:.2f} Gbit/s of TCP", f"{fast:.2f} Gbit/s of TCP")
 
 
-async def other_kinds(lab: Lab, plane: AgentPlane) -> None:
+async def measure_reset_and_flap(lab: Lab, plane: AgentPlane) -> None:
     """Add rows for connection resets and flapping links."""
     near, far = (["nsenter", "--net=" + lab.netns(name)] for name in ("n1", "n2"))
     script = "import socket, sys, time\ns = socket.create_connection((sys.argv[1], 9100))\nprint('on', flush=True)\n"
     script += "try: s.recv(1)\nexcept OSError as error: print(time.monotonic(), type(error).__name__, flush=True)"
-    with Far(far, TWO):
-        clients = [spawn(lab, "n1", script, TWO) for _ in range(20)]
+    with EchoServer(far, N2_ADDRESS):
+        clients = [spawn(lab, "n1", script, N2_ADDRESS) for _ in range(20)]
         begin = time.monotonic()
-        found = await plane.reset("1", BOTH)
+        found = await plane.reset("1", BOTH_WAYS)
         ends = [client.stdout.readline().split() for client in clients if client.stdout]
         late = max(float(end[0]) - begin for end in ends) * 1e3
         assert {end[1] for end in ends} == {"ConnectionResetError"} and found["in_place"]
         for client in clients:
             client.wait()
-        again = ask(near, TWO, "tcp", 20)["rtt_ms"]
-        add(
+        again = measure_link(near, N2_ADDRESS, "tcp", 20)["rtt_ms"]
+        add_fault_row(
             "reset",
             "local",
             found["mechanism"],
             f"{len(ends)} idle connections: ECONNRESET within {late:.0f} ms",
             f"new connections, round trip {again:.2f} ms",
         )
-        found = await plane.flap("1", BOTH, down_s=0.25, up_s=0.25)
-        seen = ask(near, TWO, "udp", 1500)
+        found = await plane.flap("1", BOTH_WAYS, down_s=0.25, up_s=0.25)
+        seen = measure_link(near, N2_ADDRESS, "udp", 1500)
         figures = await plane.undo("1")
         measured = f"{100 - seen['came'] / 15:.0f} % of 1500 datagrams lost, {figures['flaps']} times up"
         measured += f", {figures['late_ms_max']:.0f} ms late at worst"
-        after = ask(near, TWO, "udp", 100)
-        add("flap, period 500 ms", "local", found["mechanism"], measured, f"{after['came']} of 100 datagrams")
+        after = measure_link(near, N2_ADDRESS, "udp", 100)
+        add_fault_row("flap, period 500 ms", "local", found["mechanism"], measured, f"{after['came']} of 100 datagrams")
 
 
-async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
+async def measure_partition_speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
     """Block and heal all links of three nodes repeatedly, and return the timings.
 
     Heartbeats every millisecond show how long each step takes, and how far apart in time the nodes are affected.
     """
-    beats = {i: spawn(lab, "n" + i, BEATS, i, NET) for i in "123"}
+    beats = {i: spawn(lab, "n" + i, HEARTBEAT_SCRIPT, i, NET) for i in "123"}
 
     def read_gaps() -> list[tuple[float, float]]:
         found = []
@@ -171,7 +171,7 @@ async def speed(lab: Lab, plane: AgentPlane) -> dict[str, Any]:
     await asyncio.sleep(0.5)
     read_gaps()
     rows: dict[str, list[float]] = {name: [] for name in ("apply_ms", "heal_ms", "cut_apart_ms", "heal_apart_ms", "asked_to_silent_ms")}
-    for number in range(CUTS):
+    for number in range(PARTITION_COUNT):
         requested_at = time.monotonic()
         found = await plane.cut(str(number), pairs)
         assert found["in_place"], found
@@ -199,23 +199,23 @@ async def measure() -> None:
     try:
         plane = AgentPlane(lab, lambda kind, fields: None, print)
         await plane.open()
-        figures = await speed(lab, plane)
-        print(f"  3-node cut, {CUTS} times: {figures}", flush=True)
+        figures = await measure_partition_speed(lab, plane)
+        print(f"  3-node cut, {PARTITION_COUNT} times: {figures}", flush=True)
         with (FIGURES / "faults_speed.jsonl").open("a") as file:
-            file.write(json.dumps({"commit": commit(), "case": "3-node cut on a bridge", "cuts": CUTS, **figures}) + "\n")
+            file.write(json.dumps({"commit": describe_commit(), "case": "3-node cut on a bridge", "cuts": PARTITION_COUNT, **figures}) + "\n")
         measured = (
             "applied in {apply_ms[median]} ms (at most {apply_ms[max]}), all nodes within {cut_apart_ms[median]} ms ({cut_apart_ms[max]})"
         )
         after = "applied in {heal_ms[median]} ms (at most {heal_ms[max]}), all within {heal_apart_ms[median]} ms ({heal_apart_ms[max]})"
-        add(
+        add_fault_row(
             "partition, all links of 3 nodes",
             "local",
             (await plane.mechanisms())["links"].name,
             measured.format(**figures),
             after.format(**figures),
         )
-        await quality(lab, plane)
-        await other_kinds(lab, plane)
+        await measure_degraded_links(lab, plane)
+        await measure_reset_and_flap(lab, plane)
         await plane.close()
     finally:
         lab.close()

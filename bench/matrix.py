@@ -19,27 +19,27 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
-from proof import FIGURES, TOP, commit
+from validation import FIGURES, TOP, describe_commit
 
-from splitbrain.harness.experiments.matrix import Row, rows_of
-from splitbrain.harness.experiments.matrix_figures import Figure, stored
-from splitbrain.harness.experiments.matrix_table import of_pattern, shown, table
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.experiments.matrix import Row, read_matrix_rows
+from splitbrain.harness.experiments.matrix_results import Measurement, read_measurements
+from splitbrain.harness.experiments.matrix_table import select_pattern_results, format_pattern_results, format_matrix_table
+from splitbrain.harness.core.registry import find, list_registered
 
 DOCS = TOP / "docs"
 BLOCK = re.compile(r"(<!-- matrix: (.+?) -->\n).*?(<!-- end -->)", re.DOTALL)
 
 
-def take_over(target: str) -> None:
+def import_figures(target: str) -> None:
     """Merge the figures in store/ into bench/figures/. New measurements replace earlier ones."""
-    rows, path = rows_of(_folder(target)), FIGURES / f"matrix-{target}.jsonl"
+    rows, path = read_matrix_rows(_find_matrix_folder(target)), FIGURES / f"matrix-{target}.jsonl"
     commits = {line["run"]: line["commit"] for line in map(json.loads, path.read_text().splitlines())} if path.is_file() else {}
     found = {
         (figure.pattern, figure.side, figure.seed, figure.cluster): figure
-        for figure in [*stored(path, rows), *stored(TOP / "store" / path.name, rows)]
+        for figure in [*read_measurements(path, rows), *read_measurements(TOP / "store" / path.name, rows)]
     }
     order = [row.pattern for row in rows]
-    now = commit()
+    now = describe_commit()
     per_commit = Counter(commits.get(figure.run, now) for figure in found.values())
     if len(per_commit) > 1:
         print(
@@ -52,34 +52,34 @@ def take_over(target: str) -> None:
     path.write_text("".join(lines))
 
 
-def _folder(target: str) -> Path:
+def _find_matrix_folder(target: str) -> Path:
     return Path(find("targets", target).matrix)
 
 
-def matrices() -> dict[str, tuple[list[Row], list[Figure]]]:
+def load_matrices() -> dict[str, tuple[list[Row], list[Measurement]]]:
     """Return the rows and the stored figures of each target that has patterns."""
-    rows = {name: rows_of(_folder(name)) for name in names("targets") if getattr(find("targets", name), "matrix", None)}
-    return {name: (mine, stored(FIGURES / f"matrix-{name}.jsonl", mine)) for name, mine in rows.items()}
+    rows = {name: read_matrix_rows(_find_matrix_folder(name)) for name in list_registered("targets") if getattr(find("targets", name), "matrix", None)}
+    return {name: (mine, read_measurements(FIGURES / f"matrix-{name}.jsonl", mine)) for name, mine in rows.items()}
 
 
-def pages() -> dict[str, Path]:
+def find_pattern_pages() -> dict[str, Path]:
     """Return the page that documents each pattern."""
     found = [(name, path) for path in sorted((DOCS / "patterns").glob("*.md")) for _, name, _ in BLOCK.findall(path.read_text())]
     return dict(found)
 
 
-def block(name: str) -> Iterator[str]:
+def format_block(name: str) -> Iterator[str]:
     """Yield the lines of the generated block `name`. Raise KeyError if no target or pattern has that name."""
-    known = matrices()
+    known = load_matrices()
     if name in known:
         rows, figures = known[name]
-        page_of = pages()
+        page_of = find_pattern_pages()
         local = [figure for figure in figures if figure.cluster == "local"]
-        yield from table(rows, local, lambda pattern: _linked(pattern, page_of.get(pattern)))
+        yield from format_matrix_table(rows, local, lambda pattern: _format_link(pattern, page_of.get(pattern)))
         for cluster in sorted({figure.cluster for figure in figures} - {"local"}):
             on_cluster = [figure for figure in figures if figure.cluster == cluster]
             yield ""
-            yield from table([row for row in rows if any(figure.pattern == row.pattern for figure in on_cluster)], on_cluster)
+            yield from format_matrix_table([row for row in rows if any(figure.pattern == row.pattern for figure in on_cluster)], on_cluster)
         return
     matches = [(target, row, figures) for target, (rows, figures) in known.items() for row in rows if row.pattern == name]
     if not matches:
@@ -87,23 +87,23 @@ def block(name: str) -> Iterator[str]:
     for target, row, figures in matches:
         if len(matches) > 1:
             yield f"{'' if target == matches[0][0] else chr(10)}**{target}**\n"
-        mine = of_pattern(row, figures)
-        yield from shown(row, mine) if mine else ["No run yet."]
+        mine = select_pattern_results(row, figures)
+        yield from format_pattern_results(row, mine) if mine else ["No run yet."]
 
 
-def _linked(pattern: str, page: Path | None) -> str:
+def _format_link(pattern: str, page: Path | None) -> str:
     return f"[{pattern}]({page.relative_to(DOCS)})" if page else pattern
 
 
-def _filled(match: re.Match[str]) -> str:
-    return match[1] + "\n".join(block(match[2])) + "\n" + match[3]
+def _replace_block(match: re.Match[str]) -> str:
+    return match[1] + "\n".join(format_block(match[2])) + "\n" + match[3]
 
 
 def write_pages() -> None:
     """Regenerate every marked block in the documentation."""
     for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text()
-        new = BLOCK.sub(_filled, text)
+        new = BLOCK.sub(_replace_block, text)
         if new != text:
             path.write_text(new)
             print(f"{path.relative_to(TOP)}: written")
@@ -117,7 +117,7 @@ def main() -> int:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child also gets the signal; its results so far are still imported
         signal.signal(signal.SIGTERM, lambda *_: child.terminate())
         code = child.wait()
-        take_over(find("targets", sys.argv[1]).name)
+        import_figures(find("targets", sys.argv[1]).name)
     write_pages()
     return code
 

@@ -32,14 +32,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
-from proof import FIGURES, TOP, commit
+from validation import FIGURES, TOP, describe_commit
 
-SPARE_S = 5  # a test may use this much CPU time plus five times its usual time; beyond that it counts as failed
-MEMORY = 4 << 30  # bytes; a mutant that allocates without bound fails instead of exhausting the machine
+EXTRA_CPU_S = 5  # a test may use this much CPU time plus five times its usual time; beyond that it counts as failed
+MAX_MEMORY = 4 << 30  # bytes; a mutant that allocates without bound fails instead of exhausting the machine
 # top-level modules that are ours, and so must be imported from the copy
-ROOMS = {"checkers", "harness", "nemeses", "splitbrain", "targets", "testkit", "tests", "workloads", "__main__"}
-KERNELS = "harness/compiled/__pycache__/kernels"
-LISTS = TOP / "bench" / "mutants"
+OWN_MODULES = {"checkers", "harness", "nemeses", "splitbrain", "targets", "testkit", "tests", "workloads", "__main__"}
+KERNEL_CACHE = "harness/compiled/__pycache__/kernels"
+MUTANT_LISTS = TOP / "bench" / "mutants"
 Mutant = Sequence[str]
 
 
@@ -64,10 +64,10 @@ class Part(NamedTuple):
 
 def read_parts(name: str) -> list[Part]:
     """Return the parts of bench/mutants/NAME.toml."""
-    return [Part(**part) for part in tomllib.loads((LISTS / f"{name}.toml").read_text())["part"]]
+    return [Part(**part) for part in tomllib.loads((MUTANT_LISTS / f"{name}.toml").read_text())["part"]]
 
 
-class Table:
+class ResultTable:
     """The stored results of one part. bench/figures/mutate_NAME.jsonl has a row for each mutant, and one with each part's score."""
 
     def __init__(self, list_name: str, part: str) -> None:
@@ -96,56 +96,56 @@ class Table:
         self.path.write_text("".join(json.dumps(row) + "\n" for row in self.rows))
 
 
-def score(list_name: str, part: Part) -> int:
+def score_part(list_name: str, part: Part) -> int:
     """Run the part's tests on each of its mutants and print the survivors. Return 0 if all are killed."""
-    table, mutants = Table(list_name, part.name), part.mutants
-    names = [_name(mutant) for mutant in mutants]
+    table, mutants = ResultTable(list_name, part.name), part.mutants
+    names = [_make_id(mutant) for mutant in mutants]
     assert len(set(names)) == len(names), "a mutant is there twice"
     table.keep_only(set(names))
     only = {argument for argument in sys.argv[1:] if ":" in argument}
     if only and not only & set(names):
         return 0
     with tempfile.TemporaryDirectory() as temporary:
-        copy = _copied(Path(temporary))
-        mutated = [_broken(copy / part.folder, mutant) for mutant in mutants]
+        copy = _copy_tree(Path(temporary))
+        mutated = [_apply_mutant(copy / part.folder, mutant) for mutant in mutants]
         wanted = [
-            name for name, (path, _) in zip(names, mutated, strict=True) if _is_wanted(copy, path, table.by_mutant.get(name), name, only)
+            name for name, (path, _) in zip(names, mutated, strict=True) if _should_run(copy, path, table.by_mutant.get(name), name, only)
         ]
         os.environ["NUMBA_DISABLE_JIT"] = "0" if part.jit else "1"
         if wanted:
-            runner = Trial(copy, part.tests, Counter(row["killer"] for row in table.by_mutant.values()))
+            runner = MutantRunner(copy, part.tests, Counter(row["killer"] for row in table.by_mutant.values()))
         for name, (path, text) in zip(names, mutated, strict=True):
             if name in wanted:
-                cpu_before = _children_s()
+                cpu_before = _measure_children_cpu_s()
                 killer = runner.find_killer(path, text, table.by_mutant.get(name, {}).get("killer", ""))
-                sources_hash = _state(copy, path, killer)
+                sources_hash = _hash_sources(copy, path, killer)
                 table.store(
                     {
                         "mutant": name,
                         "of": sources_hash,
                         "killer": killer,
-                        "cpu_s": round(_children_s() - cpu_before, 1),
-                        "commit": commit(),
+                        "cpu_s": round(_measure_children_cpu_s() - cpu_before, 1),
+                        "commit": describe_commit(),
                     }
                 )
                 print(f"{part.name}: {name} {killer or 'SURVIVED'}", flush=True)
-    return _told(table, dict(zip(names, mutants, strict=True)))
+    return _report_score(table, dict(zip(names, mutants, strict=True)))
 
 
-def _is_wanted(copy: Path, path: Path, known: dict[str, Any] | None, name: str, only: set[str]) -> bool:
+def _should_run(copy: Path, path: Path, known: dict[str, Any] | None, name: str, only: set[str]) -> bool:
     """Return whether to run a mutant: it was requested, or its killing test is not known to kill it still."""
     if only or "--again" in sys.argv:
         return not only or name in only
-    return known is None or not known["killer"] or known["of"] != _state(copy, path, known["killer"])
+    return known is None or not known["killer"] or known["of"] != _hash_sources(copy, path, known["killer"])
 
 
-def _state(copy: Path, path: Path, killer: str) -> str:
+def _hash_sources(copy: Path, path: Path, killer: str) -> str:
     """Return a hash that changes when the mutated file or the killing test's file changes."""
     test = copy / killer.partition("::")[0]
     return hashlib.sha1(path.read_bytes() + (test.read_bytes() if test.is_file() else b"")).hexdigest()[:8]
 
 
-def _told(table: Table, mutants: dict[str, Mutant]) -> int:
+def _report_score(table: ResultTable, mutants: dict[str, Mutant]) -> int:
     """Print and store the score. Return 0 if all mutants were killed."""
     killed = [name for name in mutants if table.by_mutant.get(name, {}).get("killer")]
     survivors = [name for name in mutants if name in table.by_mutant and name not in killed]
@@ -158,31 +158,31 @@ def _told(table: Table, mutants: dict[str, Mutant]) -> int:
     return 1 if survivors or untried else 0
 
 
-def _children_s() -> float:
+def _measure_children_cpu_s() -> float:
     """Return the CPU seconds that ended child processes have used."""
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     return used.ru_utime + used.ru_stime
 
 
-def _name(mutant: Mutant) -> str:
+def _make_id(mutant: Mutant) -> str:
     """Return a mutant's id: its file, and a hash of its text and replacement."""
     file, *texts = mutant
     return f"{file}:{hashlib.sha1(repr(texts).encode()).hexdigest()[:8]}"
 
 
-def _copied(copy: Path) -> Path:
+def _copy_tree(copy: Path) -> Path:
     """Copy the source, the tests and the compiled kernels into the folder `copy`, and return it."""
-    for folder in (*sorted(ROOMS - {"tests", "__main__"}), "specs", "tests/checkers", "tests/harness"):
+    for folder in (*sorted(OWN_MODULES - {"tests", "__main__"}), "specs", "tests/checkers", "tests/harness"):
         # splitbrain/ holds links to the other folders. Without a copy of it, the tests would import the unmutated checkers.
         shutil.copytree(TOP / folder, copy / folder, symlinks=True, ignore=shutil.ignore_patterns("__pycache__"))
-    if (TOP / KERNELS).is_dir():
-        shutil.copytree(TOP / KERNELS, copy / KERNELS)  # cached by content, so only mutated kernels are compiled again
+    if (TOP / KERNEL_CACHE).is_dir():
+        shutil.copytree(TOP / KERNEL_CACHE, copy / KERNEL_CACHE)  # cached by content, so only mutated kernels are compiled again
     (copy / "tests" / "__init__.py").touch()
     shutil.copy(TOP / "pyproject.toml", copy)
     return copy
 
 
-def _broken(folder: Path, mutant: Mutant) -> tuple[Path, str]:
+def _apply_mutant(folder: Path, mutant: Mutant) -> tuple[Path, str]:
     """Return the mutant's file and its mutated source. Fail if the text is no longer in the file, or the result does not compile."""
     file, text, replacement = mutant
     path = (folder / file).resolve()
@@ -193,7 +193,7 @@ def _broken(folder: Path, mutant: Mutant) -> tuple[Path, str]:
     return path, result
 
 
-class Trial:
+class MutantRunner:
     """Runs the tests of a copy in forked children. Creating it runs them once on the unmutated code, where they must pass.
 
     kills    how many mutants each test killed
@@ -206,7 +206,7 @@ class Trial:
         failed, logged = self._run("")
         assert not failed, f"the tests must pass on the unbroken checker: {failed}"
         self.seconds = {row["passed"]: row["s"] for row in logged if "passed" in row}
-        _load([name for row in logged for name in row.get("libraries", ())])
+        _preload([name for row in logged for name in row.get("libraries", ())])
 
     def find_killer(self, path: Path, text: str, first: str) -> str:
         """Return the test that fails or hangs when the file has this text, or "" if none does. The test `first` runs first."""
@@ -228,7 +228,7 @@ class Trial:
         child = os.fork()
         if child == 0:
             try:
-                self._run_in_child(_Watch(log, first, self.seconds, self.kills))
+                self._run_in_child(_Monitor(log, first, self.seconds, self.kills))
             finally:
                 os._exit(1)
         _, status = os.waitpid(child, 0)
@@ -237,7 +237,7 @@ class Trial:
             return "", logged
         return next((row["begun"] for row in reversed(logged) if "begun" in row), "import"), logged
 
-    def _run_in_child(self, monitor: _Watch) -> None:
+    def _run_in_child(self, monitor: _Monitor) -> None:
         devnull = os.open(os.devnull, os.O_RDWR)
         for stream in (0, 1, 2):
             os.dup2(devnull, stream)
@@ -248,7 +248,7 @@ class Trial:
         if "numba" in sys.modules:
             sys.modules["numba"].config.reload_config()  # it reads the environment when it is loaded
         sys.dont_write_bytecode = bool(self.seconds)  # only the unmutated run may cache bytecode
-        resource.setrlimit(resource.RLIMIT_DATA, (MEMORY, MEMORY))
+        resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY, MAX_MEMORY))
         code = pytest.main(["-x", "-q", "-p", "no:cacheprovider", *self.tests], plugins=[monitor])
         if not self.seconds:
             monitor.write_row(libraries=[name for name, module in list(sys.modules.items()) if _is_library(name, module)])
@@ -256,10 +256,10 @@ class Trial:
 
 
 def _is_library(name: str, module: Any) -> bool:
-    return bool(getattr(module, "__file__", None)) and name.partition(".")[0] not in ROOMS
+    return bool(getattr(module, "__file__", None)) and name.partition(".")[0] not in OWN_MODULES
 
 
-def _load(libraries: Sequence[str]) -> None:
+def _preload(libraries: Sequence[str]) -> None:
     """Import the third-party modules that the tests use, so that every forked child inherits them."""
     for name in libraries:
         try:
@@ -269,7 +269,7 @@ def _load(libraries: Sequence[str]) -> None:
     gc.freeze()
 
 
-class _Watch:
+class _Monitor:
     """A pytest plugin that orders the tests, logs the start and end of each, and ends a test that hangs."""
 
     def __init__(self, log: Path, first: str, seconds: dict[str, float], kills: Counter[str]) -> None:
@@ -288,7 +288,7 @@ class _Watch:
         self.write_row(begun=nodeid)
         self._started = time.process_time()
         if self.seconds:
-            signal.setitimer(signal.ITIMER_PROF, SPARE_S + 5 * self.seconds.get(nodeid, 0.0))  # SIGPROF kills the child
+            signal.setitimer(signal.ITIMER_PROF, EXTRA_CPU_S + 5 * self.seconds.get(nodeid, 0.0))  # SIGPROF kills the child
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         signal.setitimer(signal.ITIMER_PROF, 0)
@@ -302,7 +302,7 @@ def main() -> int:
     words = {word for word in arguments if not word.startswith("-") and ":" not in word}
     if unknown := words - {word for part in parts for word in (part.name, part.alias)}:
         sys.exit(f"there is no part {min(unknown)!r}; there are: {', '.join(repr(part.alias or part.name) for part in parts)}")
-    return max(score(list_name, part) for part in parts if not words or words & {part.name, part.alias})
+    return max(score_part(list_name, part) for part in parts if not words or words & {part.name, part.alias})
 
 
 if __name__ == "__main__":

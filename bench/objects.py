@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any
 
 LINE = '{"index":%d,"time":%d,"process":%d,"type":"%s","f":"%s","value":%s,"error":null,"node":"n%d","ext":null}\n'
-WORDS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "set-object": ("add", "remove"), "priority-queue": ("insert", "poll")}
+FUNCTIONS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "set-object": ("add", "remove"), "priority-queue": ("insert", "poll")}
 
 
-class Store:
+class SequentialObject:
     """The sequential object on which the operations take effect."""
 
     def __init__(self, name: str, rng: random.Random) -> None:
@@ -42,10 +42,10 @@ class Store:
         return self.items.pop() if self.name == "stack" else self.items.popleft()
 
 
-def operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple[int, str, str, Any]]:
+def generate_operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple[int, str, str, Any]]:
     """Yield (process, type, f, value) in order. Each operation takes effect at a moment between its invocation and its completion."""
     rng = random.Random(f"{name} {clients} {seed}")
-    state = Store(name, rng)
+    state = SequentialObject(name, rng)
     open_: list[tuple[str, Any, bool] | None] = [None] * clients
     started = live = 0
     while started < count or live:
@@ -55,30 +55,30 @@ def operations(name: str, count: int, clients: int, seed: int) -> Iterator[tuple
             if started == count:
                 continue
             started, live = started + 1, live + 1
-            f, value = _drawn(state)
+            f, value = _sample_operation(state)
             yield client, "invoke", f, value
             open_[client] = (f, value, False)
         elif not running[2]:
-            open_[client] = (running[0], _acted(state, *running[:2]), True)
+            open_[client] = (running[0], _execute(state, *running[:2]), True)
         else:
             yield client, "ok", running[0], running[1]
             open_[client], live = None, live - 1
 
 
-def _drawn(state: Store) -> tuple[str, Any]:
+def _sample_operation(state: SequentialObject) -> tuple[str, Any]:
     if state.name == "register":
         return ("write", state.new_value()) if state.rng.random() < 0.5 else ("read", None)
-    add, remove = WORDS[state.name]
+    add, remove = FUNCTIONS[state.name]
     if state.name == "set-object" and state.items and state.rng.random() < 0.5:
         return remove, state.items.popleft()
     return (remove, None) if state.name != "set-object" and state.rng.random() < 0.5 else (add, state.new_value())
 
 
-def _acted(state: Store, f: str, value: Any) -> Any:
+def _execute(state: SequentialObject, f: str, value: Any) -> Any:
     if state.name == "register":
         state.current = value if f == "write" else state.current
         return state.current
-    add, _ = WORDS[state.name]
+    add, _ = FUNCTIONS[state.name]
     if f == add:
         state.add(value)
     if state.name == "set-object":
@@ -86,12 +86,12 @@ def _acted(state: Store, f: str, value: Any) -> Any:
     return value if f == add else state.remove()
 
 
-def conflict(name: str) -> list[tuple[str, Any, Any]]:
+def make_conflict(name: str) -> list[tuple[str, Any, Any]]:
     """Return (f, argument, result) of operations that are not linearizable, whatever else the object holds. They use their own values."""
     low, middle, high = -3, -2, -1
     if name == "register":
         return [("write", low, low), ("write", high, high), ("read", None, low)]
-    add, remove = WORDS[name]
+    add, remove = FUNCTIONS[name]
     if name == "set-object":
         return [(add, low, [low, True]), (remove, low, [low, True]), (remove, low, [low, True])]
     return [(add, low, low), (add, middle, middle), (add, high, high), (remove, None, middle), (remove, None, low), (remove, None, high)]
@@ -102,9 +102,9 @@ def write_history(path: Path, name: str, count: int, clients: int, wrong: bool, 
     index = 0
     with path.open("w", buffering=1 << 20) as file:
         file.write('{"splitbrain":1}\n')
-        for process, type_, f, value in operations(name, count, clients, seed):
+        for process, type_, f, value in generate_operations(name, count, clients, seed):
             if wrong and index >= count:
-                for planted, argument, result in conflict(name):
+                for planted, argument, result in make_conflict(name):
                     for kind, what in (("invoke", argument), ("ok", result)):
                         file.write(LINE % (index, index * 1000, clients, kind, planted, json.dumps(what, separators=(",", ":")), 0))
                         index += 1

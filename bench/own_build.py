@@ -11,16 +11,16 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import ClassVar
 
-from splitbrain.harness.options import Option
-from splitbrain.harness.target import Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.nats import Nats
 from splitbrain.targets.postgres import Postgres
 
-PROGRAM = {"program": Option("", "the server's name on PATH")}
+PROGRAM_OPTION = {"program": Option("", "the server's name on PATH")}
 
 
-class _Renamed:
+class _SiteWithProgram:
     """A `Site` that resolves every program name to one given program."""
 
     def __init__(self, site: Site, program: str) -> None:
@@ -40,25 +40,25 @@ class _Build(Target):
         return Recipe(binaries=(self.opt["program"],))
 
     def service(self, node: Node, site: Site) -> Service:
-        return super().service(node, _Renamed(site, self.opt["program"]))  # type: ignore[arg-type]
+        return super().service(node, _SiteWithProgram(site, self.opt["program"]))  # type: ignore[arg-type]
 
 
 class EtcdBuild(_Build, Etcd):
     """The etcd target with any etcd binary."""
 
-    options: ClassVar[Mapping[str, Option]] = {**Etcd.options, **PROGRAM}
+    options: ClassVar[Mapping[str, Option]] = {**Etcd.options, **PROGRAM_OPTION}
 
 
 class NatsBuild(_Build, Nats):
     """The NATS target with any nats-server binary."""
 
-    options: ClassVar[Mapping[str, Option]] = {**Nats.options, **PROGRAM}
+    options: ClassVar[Mapping[str, Option]] = {**Nats.options, **PROGRAM_OPTION}
 
 
 class PostgresBuild(_Build, Postgres):
     """The PostgreSQL target with any build. `program` is a link to the server, whose folder holds the other programs."""
 
-    options: ClassVar[Mapping[str, Option]] = {**Postgres.options, **PROGRAM}
+    options: ClassVar[Mapping[str, Option]] = {**Postgres.options, **PROGRAM_OPTION}
 
     def service(self, node: Node, site: Site) -> Service:
         service, folder = super().service(node, site), Path(site.program(self.opt["program"])).resolve().parent

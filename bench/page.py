@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from typing import Any
 
 from matrix import write_pages
-from peers import rows as peer_rows
-from proof import FIGURES, TOP
+from peers import list_rows as peer_rows
+from validation import FIGURES, TOP
 from series_pages import write_series
 from sweep_systems import SYSTEMS
 
 DOCS = TOP / "docs"
-SPEED = """# Figures: the time of a check
+SPEED_SECTION = """# Figures: the time of a check
 
 Splitbrain and other checkers side by side: the same histories, one tool after the other, whole processes, medians of three runs on two idle
 cores of an AMD EPYC (a virtual machine). The number in a history's name counts its operations or transactions. CPU is the time of all cores
@@ -55,7 +55,7 @@ By `python -X importtime`, Python's profiler and the CPU time of each compiled f
 | converting | Every operation becomes a Python object; from EDN that is half of the time, rewriting it as JSON an eighth. |
 | logs of etcd | Read and searched in plain Python, on both cores. A third of that shrinks each violation to a small witness. |
 """
-PROOFS = """# How the checkers are tested
+DEFINITIONS_SECTION = """# How the checkers are tested
 
 These tests complement the test suite (`./dev test`). Each row has the command that repeats it; `./dev bench page` writes this page from the
 stored results.
@@ -68,7 +68,7 @@ every possible order, written from the definition. The table counts consecutive 
 | judged | histories | command |
 |---|---|---|
 """
-MUTANTS = """
+MUTANTS_SECTION = """
 ## Against mistakes in the code
 
 One small change at a time is made to a checker or to the readers of large files, and its tests must fail.
@@ -76,7 +76,7 @@ One small change at a time is made to a checker or to the readers of large files
 | code | changes | noticed | command |
 |---|---|---|---|
 """
-RECORDED = """
+RECORDED_SECTION = """
 ## Against recorded histories
 
 162 histories that came with Porcupine, Elle, Knossos, elle-cli, AWDIT, IsoVista, Cobra, fastlin, fptlin and PolyLin, each with a known
@@ -105,7 +105,7 @@ For example, Knossos's `data/cas-register/bad/bad-analysis.edn` becomes
 `../shared/reference/elle_models.tsv`, a table of the models in Elle's `consistency_model.clj` with the columns model, directly implied
 models and prohibited anomalies. Without these files `./dev test` skips their tests, and [CI](ci.md) fails.
 """
-RUNS = """
+RUNS_SECTION = """
 ## Whole runs
 
 A case is a run, or a series of runs, with its own seed or time of a fault.
@@ -113,7 +113,7 @@ A case is a run, or a series of runs, with its own seed or time of a fault.
 | requirement | cases | passed | command |
 |---|---|---|---|
 """
-TWINS = """
+TWINS_SECTION = """
 ## Broken twins
 
 `./dev prove twins` runs each workload against small systems in memory, with and without a planted defect: in simulated time, with default
@@ -121,7 +121,7 @@ options, on 1, 3 and 5 nodes, with three seeds. Of the runs of 52 broken twins o
 verdict says why (by default `set` makes no read under load); in 42 the defect needs a second node. Of the runs without the defect, 456 are
 valid, and `replicas` on one node is unknown.
 """
-SWEEP = """
+SWEEP_SECTION = """
 ## The clean sweep
 
 `./dev prove sweep` looks for false alarms. Without faults, each system runs every workload that its target offers, on 1 and on 3 nodes, at
@@ -137,7 +137,7 @@ do not rely on invalid verdicts about registers on that version.
 | system | version | measured on nodes | runs | valid | of these repeated | operations |
 |---|---|---|---|---|---|---|
 """
-LONG = """
+LONG_RUNS_SECTION = """
 ## Long runs
 
 `./dev prove long_runs`: ten minutes on Docker, with clients that are never idle. Memory is that of all the harness's processes. The
@@ -146,7 +146,7 @@ last column is the time from the end of the ten minutes to the verdict, in which
 | system, workload | operations | memory after 1, 5, 10 minutes | when judging | verdict after |
 |---|---|---|---|---|
 """
-JUDGED = {
+CHECKER_VALIDATIONS = {
     "agreement": "two checkers that answer the same question",
     "list_append": "transactions of lists",
     "monitors": "queues, stacks, priority queues, sets with unique values",
@@ -159,7 +159,7 @@ JUDGED = {
     "weak_isolation": "read committed, read atomic, causal",
     "weak_registers": "sequential, causal and session guarantees, staleness",
 }
-HOLDS = {
+RUN_VALIDATIONS = {
     "safe": "`quorum_store` and `order_service` with every pattern on are valid under random faults",
     "random": "no false alarm, no fault left, no run stuck, under random schedules",
     "crashes": "`quorum_store` keeps acknowledged data through kills and power cuts of all nodes; with `fsync` off, the loss is found",
@@ -183,19 +183,19 @@ HOLDS = {
     "pages": "a run's `report.html` works in Chromium, with 100,000 operations too, and no text of the data runs in it",
     "bare": "the README's first commands work on a bare machine",
 }
-RETIRED = "event loop blocked"  # these cases of `kill9` are covered by tests/nemeses/test_agent.py
-NUMBERS = re.compile(r"\b(\d+ (random )?histories|seed \d+|histories \d+ to \d+|from \d+( on)?)\b|\b\d{4,}\b")
+RETIRED_CASE = "event loop blocked"  # these cases of `kill9` are covered by tests/nemeses/test_agent.py
+BATCH_NUMBERS = re.compile(r"\b(\d+ (random )?histories|seed \d+|histories \d+ to \d+|from \d+( on)?)\b|\b\d{4,}\b")
 
 
-def rows(name: str) -> list[dict[str, Any]]:
+def read_rows(name: str) -> list[dict[str, Any]]:
     """Return the rows of bench/figures/NAME.jsonl, oldest first, or none if the file does not exist."""
     path = FIGURES / f"{name}.jsonl"
     return [json.loads(line) for line in path.read_text().splitlines()] if path.is_file() else []
 
 
-def speed() -> Iterator[str]:
+def format_speed() -> Iterator[str]:
     """Yield a table line with the latest check times of each history."""
-    newest = {row["case"]: row for row in rows("peers")}
+    newest = {row["case"]: row for row in read_rows("peers")}
     for name in [row.name for row in peer_rows() if row.name in newest]:
         row = newest[name]
         ours = f"{name} | {row['mb']:.0f} MB | {row['s']:.2f} s | {row['cpu_s']:.2f} s | {row['own_mb']} MB"
@@ -207,36 +207,36 @@ def speed() -> Iterator[str]:
         yield f"{ours} | {other} | {row['peer_s'] / row['s']:.1f}"
 
 
-def proofs() -> Iterator[str]:
+def format_checker_validations() -> Iterator[str]:
     """Yield a table line for each checker validation: the number of histories since the last difference, summed over its cases."""
-    for name, subject in JUDGED.items():
+    for name, subject in CHECKER_VALIDATIONS.items():
         cases: dict[str, int] = {}
-        for row in rows(name):
-            case = NUMBERS.sub("", row["case"]).strip(" ,:")
+        for row in read_rows(name):
+            case = BATCH_NUMBERS.sub("", row["case"]).strip(" ,:")
             differ = int(row.get("mismatches", row.get("differ", 0)))
             cases[case] = 0 if differ else cases.get(case, 0) + row.get("histories", 0)
         yield f"{subject} | {sum(cases.values()):,} | `./dev prove {name}`"
 
 
-def mutants() -> Iterator[str]:
+def format_mutants() -> Iterator[str]:
     """Yield a table line for each list of mutants."""
     for path in sorted(FIGURES.glob("mutate_*.jsonl")):
-        newest = {row["part"]: row for row in rows(path.stem) if "mutants" in row}.values()
+        newest = {row["part"]: row for row in read_rows(path.stem) if "mutants" in row}.values()
         total, killed = (sum(row[key] for row in newest) for key in ("mutants", "killed"))
         yield f"{path.stem.removeprefix('mutate_').replace('_', '-')} | {total} | {killed} | `./dev bench {path.stem}`"
 
 
-def runs() -> Iterator[str]:
+def format_run_validations() -> Iterator[str]:
     """Yield a table line for each validation that makes whole runs: how many of its cases passed when they last ran."""
-    for name, requirement in HOLDS.items():
-        newest = {row["case"]: row["passed"] for row in rows(name) if RETIRED not in row["case"]}
+    for name, requirement in RUN_VALIDATIONS.items():
+        newest = {row["case"]: row["passed"] for row in read_rows(name) if RETIRED_CASE not in row["case"]}
         if newest:
             yield f"{requirement} | {len(newest)} | {sum(newest.values())} | `./dev prove {name}`"
 
 
 def format_sweep() -> Iterator[str]:
     """Yield a table line for each system of the clean sweep, with the latest figures of its cases."""
-    latest = {row["case"]: row for row in rows("sweep")}
+    latest = {row["case"]: row for row in read_rows("sweep")}
     for name in SYSTEMS:
         counts = sorted(found[1] for case in latest if (found := re.fullmatch(rf"{name} on (\d+)", case)))
         if cases := [latest[f"{name} on {count}"] for count in counts]:
@@ -247,9 +247,9 @@ def format_sweep() -> Iterator[str]:
             yield f"{name} | | not measured | | | |"
 
 
-def long_runs() -> Iterator[str]:
+def format_long_runs() -> Iterator[str]:
     """Yield a table line for each system's ten-minute run."""
-    for row in {row["case"]: row for row in rows("long_runs") if row["case"].endswith(", 10 minutes")}.values():
+    for row in {row["case"]: row for row in read_rows("long_runs") if row["case"].endswith(", 10 minutes")}.values():
         system, memory = row["case"].partition(",")[0], ", ".join(map(str, row["memory_mb"]))
         yield f"{system}, {row['workload']} | {row['ops']:,} | {memory} MB | {row['peak_mb']:,} MB | {row['verdict_s']:.0f} s"
 
@@ -257,18 +257,18 @@ def long_runs() -> Iterator[str]:
 def main() -> int:
     """Write all pages."""
     pages = {
-        "figures.md": [(SPEED, speed()), (SPEED_NOTES, ())],
+        "figures.md": [(SPEED_SECTION, format_speed()), (SPEED_NOTES, ())],
         "proofs.md": [
-            (PROOFS, proofs()),
-            (RECORDED, ()),
-            (MUTANTS, mutants()),
-            (RUNS, runs()),
-            (TWINS, ()),
-            (SWEEP, format_sweep()),
-            *([(LONG, measured)] if (measured := [*long_runs()]) else []),
+            (DEFINITIONS_SECTION, format_checker_validations()),
+            (RECORDED_SECTION, ()),
+            (MUTANTS_SECTION, format_mutants()),
+            (RUNS_SECTION, format_run_validations()),
+            (TWINS_SECTION, ()),
+            (SWEEP_SECTION, format_sweep()),
+            *([(LONG_RUNS_SECTION, measured)] if (measured := [*format_long_runs()]) else []),
         ],
     }
-    if not rows("peers"):
+    if not read_rows("peers"):
         del pages["figures.md"]  # nothing was measured side by side yet: the page stays as it is
     for name, parts in pages.items():
         (DOCS / name).write_text("".join(heading + "".join(f"| {line} |\n" for line in lines) for heading, lines in parts))

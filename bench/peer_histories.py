@@ -8,20 +8,20 @@ from pathlib import Path
 from typing import Any
 
 from histories import write_kv, write_plume, write_txns
-from objects import conflict, operations, write_history
+from objects import make_conflict, generate_operations, write_history
 
 Files = tuple[list[Path], Path | None]
-Spelling = Callable[[Path], Path]
+Rewriter = Callable[[Path], Path]
 
 
-def txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Spelling | None = None) -> Files:
+def make_txns(kind: str, size: int, folder: Path, stale: float = 0.0, spelled: Rewriter | None = None) -> Files:
     """Write transactions. `stale` is the share that read older versions; `spelled` rewrites the file as another tool would write it."""
     path = folder / "history.jsonl"
     write_txns(path, kind, size, anomaly="stale" if stale else "", rate=stale)
-    return _spelled(path, spelled)
+    return _rewrite(path, spelled)
 
 
-def _spelled(path: Path, spelled: Spelling | None) -> Files:
+def _rewrite(path: Path, spelled: Rewriter | None) -> Files:
     if spelled is None:
         return [path], path
     rewritten = spelled(path)
@@ -29,7 +29,7 @@ def _spelled(path: Path, spelled: Spelling | None) -> Files:
     return [rewritten], None
 
 
-def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None, keys: int = 1000) -> Files:
+def make_kv(size: int, folder: Path, stale: int = 0, spelled: Rewriter | None = None, keys: int = 1000) -> Files:
     """Write operations on registers. `stale` is the number of reads in the second half that return an older value."""
     path = folder / "history.jsonl"
     write_kv(path, size, keys)
@@ -43,10 +43,10 @@ def kv(size: int, folder: Path, stale: int = 0, spelled: Spelling | None = None,
                 if not (stale := stale - 1):
                     break
         path.write_text("".join(lines))
-    return _spelled(path, spelled)
+    return _rewrite(path, spelled)
 
 
-def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
+def make_objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
     """Write a history of one object in fastlin's text format: method, value, start, end."""
     text = folder / "history.txt"
     methods = {"enqueue": "enq", "dequeue": "deq", "add": "insert"}
@@ -65,15 +65,15 @@ def objects(name: str, size: int, folder: Path, conflicts: int = 0) -> Files:
 def _with_conflicts(name: str, size: int, conflicts: int) -> Iterator[tuple[int, str, str, Any]]:
     """Yield the operations of five clients, and at regular intervals a conflict by a sixth client, each with its own values."""
     every = 2 * size // (conflicts + 1)
-    for at, op in enumerate(operations(name, size, 5, 1), 1):
+    for at, op in enumerate(generate_operations(name, size, 5, 1), 1):
         yield op
         if at % every == 0 and at // every <= conflicts:
-            for f, _, result in conflict(name):
+            for f, _, result in make_conflict(name):
                 value = 10**16 + 10 * (at // every) + (result[0] if isinstance(result, list) else result)
                 yield from ((5, "invoke", f, value), (5, "ok", f, value))
 
 
-def sessions(size: int, folder: Path, stale: int = 0) -> Files:
+def make_sessions(size: int, folder: Path, stale: int = 0) -> Files:
     """Write transactions in Plume's text format. AWDIT's copy omits the initial writes, which it assumes.
 
     `stale` is the number of transactions that read a version and then the previous one.
@@ -91,12 +91,12 @@ def sessions(size: int, folder: Path, stale: int = 0) -> Files:
     return [path], awdit_path
 
 
-def logs(there: Path, _: Path) -> Files:
+def find_etcd_logs(there: Path, _: Path) -> Files:
     """Return the existing etcd logs of Porcupine's tests in the folder `there`."""
     return sorted(log for log in there.glob("*.log") if log.stat().st_size), there
 
 
-def ten_lines(folder: Path) -> Files:
+def make_ten_lines(folder: Path) -> Files:
     """Write a tiny history, which measures the fixed cost of a check."""
     path = folder / "history.jsonl"
     write_history(path, "register", 5, 1, False)

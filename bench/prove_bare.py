@@ -17,7 +17,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from proof import TOP, Proof
+from validation import TOP, Validation
 
 CA_VARIABLES = (
     "PIP_CERT",
@@ -36,7 +36,7 @@ IMAGES = {
 }
 
 
-def build(name: str) -> str:
+def build_image(name: str) -> str:
     """Build a bare image, and return its tag."""
     tag = f"splitbrain-bare:{name}"
     with tempfile.TemporaryDirectory() as folder:
@@ -45,12 +45,12 @@ def build(name: str) -> str:
     return tag
 
 
-def in_container(name: str, script: str) -> tuple[int, str, float]:
+def run_in_container(name: str, script: str) -> tuple[int, str, float]:
     """Run a script in a bare container, with this repository mounted read-only. Return its exit code, output and seconds.
 
     This network's CA and proxy are passed in through the usual environment variables.
     """
-    tag = build(name)
+    tag = build_image(name)
     bundle = os.environ.get("SSL_CERT_FILE", "")
     arguments = ["docker", "run", "--rm", "-v", f"{TOP}:/source:ro"]
     if bundle:
@@ -68,9 +68,9 @@ def in_container(name: str, script: str) -> tuple[int, str, float]:
 CLONE = "git config --global --add safe.directory '*' && git clone -q /source /tmp/clone && cd /tmp/clone && "
 
 
-def container() -> dict[str, object]:
+def check_container() -> dict[str, object]:
     """Install Splitbrain in the bare container, and time the demo."""
-    code, output, seconds = in_container(
+    code, output, seconds = run_in_container(
         "container",
         CLONE + "./dev setup && date +%s >/tmp/t && ./dev demo --quiet; c=$?; echo demo_s=$(( $(date +%s) - $(cat /tmp/t) )); exit $c",
     )
@@ -79,14 +79,14 @@ def container() -> dict[str, object]:
     return {"passed": code == 0 and demo_s < 120, "exit": code, "demo_s": demo_s, "with_install_s": round(seconds)}
 
 
-def novenv() -> dict[str, object]:
+def check_without_venv() -> dict[str, object]:
     """Check that without the venv package, `./dev` exits with 254 and names the package."""
-    code, output, _ = in_container("novenv", CLONE + "./dev demo")
+    code, output, _ = run_in_container("novenv", CLONE + "./dev demo")
     print("    " + output.strip())
     return {"passed": code == 254 and "python3-venv" in output, "exit": code}
 
 
-def on_this_machine(user: str | None) -> dict[str, object]:
+def check_on_this_machine(user: str | None) -> dict[str, object]:
     """Run the demo in a fresh clone on this machine, as `user`, or as the current user if that is None."""
     folder = Path(tempfile.mkdtemp(prefix="splitbrain-clone-"))
     try:
@@ -119,12 +119,12 @@ def on_this_machine(user: str | None) -> dict[str, object]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("bare")
+    validation = Validation("bare")
     cases = {
-        "container": ("bare container, default seccomp, no capability (relay mode)", container),
-        "novenv": ("bare container without the venv package", novenv),
-        "root": ("this machine, root", lambda: on_this_machine(None)),
-        "user": ("this machine, an ordinary user", lambda: on_this_machine("65534")),
+        "container": ("bare container, default seccomp, no capability (relay mode)", check_container),
+        "novenv": ("bare container without the venv package", check_without_venv),
+        "root": ("this machine, root", lambda: check_on_this_machine(None)),
+        "user": ("this machine, an ordinary user", lambda: check_on_this_machine("65534")),
     }
     for key in [key for key in cases if key in sys.argv[1:]] or list(cases):
         validation.run_case(*cases[key])

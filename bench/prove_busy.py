@@ -27,16 +27,16 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from proof import TOP, Proof, named, number, splitbrain
+from validation import TOP, Validation, select_cases, read_int_option, run_splitbrain
 
-from splitbrain.harness.clusters.docker.engine import LABEL, Engine, owner_lives
+from splitbrain.harness.clusters.docker.engine import LABEL, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.images import BASE
-from splitbrain.harness.testing.compose import Projects
+from splitbrain.harness.testing.compose import ComposeProjects
 
 MIN_LOAD, READY_S, RUN_LIMIT_S = 20, 120.0, 900.0
 SPIN = "while :; do :; done"
 EXIT_CODES = {True: 0, False: 1, "unknown": 2}
-NOT_BY_DESIGN = {"not-recovered", "unexpected-exit"}  # no case may report these
+FORBIDDEN_ANOMALIES = {"not-recovered", "unexpected-exit"}  # no case may report these
 
 
 class Case(NamedTuple):
@@ -98,7 +98,7 @@ def list_leftovers() -> set[str]:
         wanted = {"label": [f"{LABEL}=1"]}
         resources = [*engine.api.containers(all=True, filters=wanted), *engine.api.networks(filters=wanted)]
         resources += engine.api.volumes(filters=wanted)["Volumes"] or ()
-    return {each.get("Name") or each["Names"][0] for each in resources if not owner_lives(each["Labels"])}
+    return {each.get("Name") or each["Names"][0] for each in resources if not is_owner_alive(each["Labels"])}
 
 
 def list_running(project: str) -> set[str]:
@@ -108,12 +108,12 @@ def list_running(project: str) -> set[str]:
     return {each["Names"][0] for each in found}
 
 
-def bring_up(projects: Projects, name: str) -> str:
+def bring_up(projects: ComposeProjects, name: str) -> str:
     """Start a project, wait until it can be tested, and return its Compose name."""
     file, variables = PROJECTS[name]
     os.environ.update(variables)
     project, deadline = projects.up(TOP / file), time.monotonic() + READY_S
-    while file.startswith("bench") and splitbrain("look", "--compose", project)[0] and time.monotonic() < deadline:
+    while file.startswith("bench") and run_splitbrain("look", "--compose", project)[0] and time.monotonic() < deadline:
         time.sleep(1)
     return project
 
@@ -122,12 +122,12 @@ def run_case(case: Case, project: str, store: str, samples: list[tuple[float, in
     """Make one run, and return its figures. `old` holds the leftovers from before this validation, which are ignored."""
     running, start = list_running(project), time.monotonic()
     words = [*shlex.split(case.arguments), "--compose", project, "--store", store, "--seed", "7", "--json", "--no-html"]
-    code, output, _ = splitbrain("run", *words, timeout_s=RUN_LIMIT_S)
+    code, output, _ = run_splitbrain("run", *words, timeout_s=RUN_LIMIT_S)
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
     valid, counts = results.get("valid"), results.get("counts") or {}
     gaps = (results.get("coverage") or {}).get("not_exercised") or []
     if valid is False:
-        allowed = bool(set(case.finds) & set(counts)) and not NOT_BY_DESIGN & set(counts)
+        allowed = bool(set(case.finds) & set(counts)) and not FORBIDDEN_ANOMALIES & set(counts)
     else:
         allowed = valid == "unknown" or not case.finds or bool(gaps)
     crashed = code != EXIT_CODES.get(valid) or "Traceback" in output or "the run was cut short" in output
@@ -150,15 +150,15 @@ def run_case(case: Case, project: str, store: str, samples: list[tuple[float, in
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
-    validation, chosen, burners = Proof("busy"), named(CASES), number("burners", 24)
-    if splitbrain("prepare", "quorum_store", "--cluster", "docker")[0]:
+    validation, chosen, burners = Validation("busy"), select_cases(CASES), read_int_option("burners", 24)
+    if run_splitbrain("prepare", "quorum_store", "--cluster", "docker")[0]:
         sys.exit("the fault agent's image could not be built; `splitbrain doctor` says why")
     old, up = list_leftovers(), {}
     (TOP / "store").mkdir(exist_ok=True)
     store = tempfile.mkdtemp(prefix="busy-", dir=TOP / "store")
     with contextlib.ExitStack() as stack:
         for name in dict.fromkeys(CASES[each].project for each in chosen):
-            stack.callback((projects := Projects()).down)
+            stack.callback((projects := ComposeProjects()).down)
             up[name] = bring_up(projects, name)
 
         def run_project(name: str) -> None:

@@ -19,11 +19,11 @@ from contextlib import contextmanager
 from email.utils import parsedate_to_datetime
 from pathlib import Path
 
-from proof import TOP, Proof
-from prove_compose import describe, project
+from validation import TOP, Validation
+from prove_compose import describe_project, start_project
 
-LASTS = "60s"  # the fault is ended earlier, with SIGINT, once it has been measured
-BARE = """FROM debian:bookworm-slim AS made
+FAULT_DURATION = "60s"  # the fault is ended earlier, with SIGINT, once it has been measured
+BARE_DOCKERFILE = """FROM debian:bookworm-slim AS made
 RUN apt-get -qq update && apt-get -qq install -y --no-install-recommends busybox-static
 FROM scratch
 COPY --from=made /bin/busybox /busybox
@@ -41,7 +41,7 @@ def run(*argv: str, limit_s: float = 10.0) -> tuple[int, str]:
     return done.returncode, done.stdout
 
 
-def state_of(container: str) -> dict[str, object]:
+def inspect_state(container: str) -> dict[str, object]:
     """Return the container's state from `docker inspect`."""
     found: dict[str, object] = json.loads(run("docker", "inspect", container)[1])[0]["State"]
     return found
@@ -98,9 +98,9 @@ class Bare:
         return times[2] * 1e3
 
 
-def while_broken(choice: list[str], kind: str, more: list[str], look: Callable[[], object]) -> tuple[object, int, str]:
+def observe_during_fault(choice: list[str], kind: str, more: list[str], look: Callable[[], object]) -> tuple[object, int, str]:
     """Inject a fault, call `look` while it lasts, then send SIGINT. Return the result of `look`, the exit code and the output."""
-    argv = [sys.executable, "-P", "-m", "splitbrain", "fault", kind, *choice, "--for", LASTS, "--quiet", *more]
+    argv = [sys.executable, "-P", "-m", "splitbrain", "fault", kind, *choice, "--for", FAULT_DURATION, "--quiet", *more]
     process = subprocess.Popen(argv, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     assert process.stdout is not None
     output = ""
@@ -114,7 +114,7 @@ def while_broken(choice: list[str], kind: str, more: list[str], look: Callable[[
     return seen, process.wait(60), output
 
 
-def all_kinds(system: Redis | Bare) -> dict[str, object]:
+def check_all_faults(system: Redis | Bare) -> dict[str, object]:
     """Check that a partition, pause, clock skew, delay and kill each take effect, and end afterwards."""
     selector = ["--nodes", system.primary]
     rows: dict[str, object] = {}
@@ -123,7 +123,7 @@ def all_kinds(system: Redis | Bare) -> dict[str, object]:
 
     def check_fault(name: str, kind: str, more: list[str], look: Callable[[], object], is_right: Callable[[object], bool]) -> None:
         nonlocal passed
-        seen, code, output = while_broken(system.cluster_options, kind, [*selector, *more], look)
+        seen, code, output = observe_during_fault(system.cluster_options, kind, [*selector, *more], look)
         deadline = time.monotonic() + 15
         while not system.is_reachable() and time.monotonic() < deadline:
             time.sleep(0.1)
@@ -138,40 +138,40 @@ def all_kinds(system: Redis | Bare) -> dict[str, object]:
         print(f"    {name}: {rows[name]}", flush=True)
 
     check_fault("partition", "partition", [], system.is_reachable, lambda seen: seen is False)
-    check_fault("pause", "pause", [], lambda: (system.is_reachable(), stopped(system.primary)), lambda seen: seen == (False, True))
+    check_fault("pause", "pause", [], lambda: (system.is_reachable(), is_stopped(system.primary)), lambda seen: seen == (False, True))
     check_fault(
         "skew", "clock", ["-p", "offset=-100s"], lambda: round(system.offset_s(), 2), lambda seen: -101.5 < float(str(seen)) < -98.5
     )
     # A Redis round trip is delayed twice. The `bare` case opens a new connection, which takes two or three round trips.
     wanted = ["-p", "delay=100ms", "-p", "jitter=0ms"]
     check_fault("delay", "delay", wanted, lambda: round(system.round_trip_ms() - before_ms, 1), lambda seen: 180 < float(str(seen)) < 700)
-    check_fault("kill", "kill", [], lambda: state_of(system.primary)["Running"], lambda seen: seen is False)
+    check_fault("kill", "kill", [], lambda: inspect_state(system.primary)["Running"], lambda seen: seen is False)
     offset, after_ms = round(system.offset_s(), 2), round(system.round_trip_ms(), 2)
     passed = passed and abs(offset) < 1.5 and after_ms < before_ms + 60
     return {"passed": passed, **rows, "before_ms": round(before_ms, 2), "after_ms": after_ms, "offset_after_s": offset}
 
 
-def stopped(container: str) -> bool:
+def is_stopped(container: str) -> bool:
     """Return whether every thread of the container's first process is stopped."""
-    pid = state_of(container)["Pid"]
+    pid = inspect_state(container)["Pid"]
     return all(task.read_text().rpartition(")")[2].split()[0] == "T" for task in Path(f"/proc/{pid}/task").glob("*/stat"))
 
 
-def on_redis(kind: str) -> dict[str, object]:
+def check_redis(kind: str) -> dict[str, object]:
     """Check all faults on the Redis project, and that the project is unchanged afterwards."""
-    with project(kind) as name:
-        before = describe(name)
-        figures = all_kinds(Redis(name))
-        untouched = describe(name) == before
+    with start_project(kind) as name:
+        before = describe_project(name)
+        figures = check_all_faults(Redis(name))
+        untouched = describe_project(name) == before
     return {**figures, "passed": bool(figures["passed"]) and untouched, "untouched": untouched}
 
 
 @contextmanager
-def bare() -> Iterator[Bare]:
+def start_bare_containers() -> Iterator[Bare]:
     """Start two containers without root, capabilities or a writable file system, and yield their probe."""
     tag, network, names = "splitbrain-proof-bare", "splitbrain-proof-bare", ("proof-bare-1", "proof-bare-2")
     with tempfile.TemporaryDirectory() as folder:
-        (Path(folder) / "Dockerfile").write_text(BARE)
+        (Path(folder) / "Dockerfile").write_text(BARE_DOCKERFILE)
         (Path(folder) / "page").write_text("page\n")
         subprocess.run(["docker", "build", "-q", "-t", tag, folder], check=True, stdout=subprocess.DEVNULL)
     run("docker", "network", "create", network)
@@ -186,19 +186,19 @@ def bare() -> Iterator[Bare]:
         run("docker", "network", "rm", network)
 
 
-def on_bare() -> dict[str, object]:
+def check_bare() -> dict[str, object]:
     """Check all faults on the containers FROM scratch."""
-    with bare() as system:
-        return all_kinds(system)
+    with start_bare_containers() as system:
+        return check_all_faults(system)
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("by_hand")
+    validation = Validation("by_hand")
     cases: dict[str, Callable[[], dict[str, object]]] = {
-        "redis": lambda: on_redis("plain"),
-        "two-networks": lambda: on_redis("two-networks"),
-        "bare": on_bare,
+        "redis": lambda: check_redis("plain"),
+        "two-networks": lambda: check_redis("two-networks"),
+        "bare": check_bare,
     }
     for name in [name for name in cases if name in sys.argv[1:]] or list(cases):
         validation.run_case(name, cases[name])

@@ -14,14 +14,14 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from proof import TOP, Proof, splitbrain
+from validation import TOP, Validation, run_splitbrain
 
 TARGET = TOP / "examples" / "shop_redis.py"
 FILES = {"plain": "shop-compose.yml", "blocked": "shop-compose.yml", "two-networks": "shop-two-networks.yml"}
 
 
 @contextmanager
-def project(kind: str) -> Iterator[str]:
+def start_project(kind: str) -> Iterator[str]:
     """Start the Compose project, yield its name, and take it down afterwards."""
     name = f"shop{kind.replace('-', '')}"
     file = TOP / "examples" / FILES[kind]
@@ -48,7 +48,7 @@ def blocked_route(name: str) -> Iterator[None]:
         subprocess.run(["nft", "delete", "table", "inet", f"blocked_{name}"], check=True)
 
 
-def describe(name: str) -> str:
+def describe_project(name: str) -> str:
     """Return what must be the same before and after a run: each container's id, image, networks, and running and paused state."""
     ids = subprocess.run(
         ["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={name}"], capture_output=True, text=True
@@ -58,18 +58,18 @@ def describe(name: str) -> str:
     return json.dumps(sorted(rows))
 
 
-def twice(kind: str) -> dict[str, object]:
+def run_twice(kind: str) -> dict[str, object]:
     """Make two runs on one project. Each must exercise all faults and get a verdict, and the project must be unchanged."""
     runs = []
-    with project(kind) as name:
-        before = describe(name)
+    with start_project(kind) as name:
+        before = describe_project(name)
         for _ in range(2):
             arguments = f"run {TARGET} --compose {name} --workload set --nemesis partition,pause,kill --time-limit 30 --json".split()
             if kind == "blocked":
                 with blocked_route(name):
-                    code, output, seconds = splitbrain(*arguments, timeout_s=300)
+                    code, output, seconds = run_splitbrain(*arguments, timeout_s=300)
             else:
-                code, output, seconds = splitbrain(*arguments, timeout_s=300)
+                code, output, seconds = run_splitbrain(*arguments, timeout_s=300)
             line = next((text for text in output.splitlines() if text.startswith("{")), "{}")
             results = json.loads(line)
             faults = (results.get("coverage") or {}).get("faults") or {}
@@ -83,7 +83,7 @@ def twice(kind: str) -> dict[str, object]:
                 }
             )
             print(f"    {runs[-1]}", flush=True)
-        untouched = describe(name) == before
+        untouched = describe_project(name) == before
     decided = all(run["exit"] in (0, 1) and "phantom-element" not in (run["counts"] or {}) for run in runs)
     exercised = all(all(run["exercised"].get(kind) for kind in ("partition", "pause", "kill")) for run in runs)
     return {"passed": decided and exercised and untouched, "untouched": untouched, "runs": runs}
@@ -91,9 +91,9 @@ def twice(kind: str) -> dict[str, object]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("compose")
+    validation = Validation("compose")
     for kind in [kind for kind in FILES if kind in sys.argv[1:]] or list(FILES):
-        validation.run_case(kind, lambda k=kind: twice(k))
+        validation.run_case(kind, lambda k=kind: run_twice(k))
     assert TARGET.is_file()
     return validation.finish()
 

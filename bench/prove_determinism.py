@@ -16,26 +16,26 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from proof import TOP, Proof, splitbrain
+from validation import TOP, Validation, run_splitbrain
 
 CORPORA = TOP.parent / "shared" / "corpora"
 SEEDS = ("0", "1", "4711")
-FOLDERS = {"rubis-10000", "twitter-10000", "cock-G2", "yuga-G2-a"}
+FOLDER_HISTORIES = {"rubis-10000", "twitter-10000", "cock-G2", "yuga-G2-a"}
 
 
-def recorded() -> dict[str, list[Path]]:
+def find_histories() -> dict[str, list[Path]]:
     """Return the paths of the recorded histories, by the repository they come from."""
     found: dict[str, list[Path]] = {}
     if not CORPORA.is_dir():
         return found
     for path in sorted(CORPORA.rglob("*")):
-        is_history = path.name in FOLDERS if path.is_dir() else path.parent.name not in FOLDERS and path.name != "manifest.tsv"
+        is_history = path.name in FOLDER_HISTORIES if path.is_dir() else path.parent.name not in FOLDER_HISTORIES and path.name != "manifest.tsv"
         if is_history:
             found.setdefault(path.relative_to(CORPORA).parts[0], []).append(path)
     return found
 
 
-def answers(paths: list[Path], seed: str, *options: str) -> bytes:
+def run_check(paths: list[Path], seed: str, *options: str) -> bytes:
     """Return the output of `check --json` for the paths under a hash seed, one object per line."""
     result = subprocess.run(
         [sys.executable, "-P", "-m", "splitbrain", "check", "--json", *options, *map(str, paths)],
@@ -48,9 +48,9 @@ def answers(paths: list[Path], seed: str, *options: str) -> bytes:
     return result.stdout
 
 
-def compared(paths: list[Path], *options: str) -> dict[str, Any]:
+def compare_seeds(paths: list[Path], *options: str) -> dict[str, Any]:
     """Check the paths under each seed, twice under the first, and return whether all outputs are identical."""
-    first, *others = [answers(paths, seed, *options) for seed in (SEEDS[0], *SEEDS)]
+    first, *others = [run_check(paths, seed, *options) for seed in (SEEDS[0], *SEEDS)]
     lines = first.splitlines()
     differ = [number for other in others for number, (a, b) in enumerate(zip(lines, other.splitlines(), strict=False)) if a != b]
     complete = len(lines) == len(paths) and all(len(other.splitlines()) == len(lines) for other in others)
@@ -64,25 +64,25 @@ def compared(paths: list[Path], *options: str) -> dict[str, Any]:
     }
 
 
-def run_again() -> dict[str, Any]:
+def recheck_run() -> dict[str, Any]:
     """Make a real run, and compare its results.json with a check of its folder under each seed."""
     with tempfile.TemporaryDirectory() as store:
         load = "run quorum_store --workload register --nemesis partition --time-limit 8 --seed 7 --quiet -o mode=lww -o r=1 -o w=1"
-        code, _, _ = splitbrain(*load.split(), "--store", store)
+        code, _, _ = run_splitbrain(*load.split(), "--store", store)
         run = next(path for path in Path(store).iterdir() if not path.is_symlink() and (path / "results.json").is_file())
         stored = (run / "results.json").read_bytes().strip()
-        same = [answers([run], seed).strip() == stored for seed in SEEDS]
+        same = [run_check([run], seed).strip() == stored for seed in SEEDS]
         return {"passed": all(same) and code == 1, "exit": code, "bytes": len(stored), "same": same}
 
 
 def main() -> int:
-    validation = Proof("determinism")
-    for name, paths in recorded().items():
-        validation.run_case(name, lambda paths=paths: compared(paths))
+    validation = Validation("determinism")
+    for name, paths in find_histories().items():
+        validation.run_case(name, lambda paths=paths: compare_seeds(paths))
     for model in ("read-committed", "read-atomic", "causal", "snapshot-isolation"):
-        paths = [path for name, found in recorded().items() if name.startswith(("lasse", "hengxin")) for path in found]
-        validation.run_case(f"sessions, {model}", lambda paths=paths, model=model: compared(paths, "--consistency", model))
-    validation.run_case("a run of our own store", run_again)
+        paths = [path for name, found in find_histories().items() if name.startswith(("lasse", "hengxin")) for path in found]
+        validation.run_case(f"sessions, {model}", lambda paths=paths, model=model: compare_seeds(paths, "--consistency", model))
+    validation.run_case("a run of our own store", recheck_run)
     return validation.finish()
 
 

@@ -11,12 +11,12 @@ import sys
 from functools import partial
 from typing import Any
 
-from proof import FIGURES, Proof
+from validation import FIGURES, Validation
 
-from splitbrain.harness.errors import EXIT_INTERRUPTED
-from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.track import try_side
-from splitbrain.harness.judge.findings import SIDES, Finding, findings_of
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED
+from splitbrain.harness.experiments.result_rows import add_row
+from splitbrain.harness.experiments.track import run_side
+from splitbrain.harness.check.findings import SIDES, Finding, read_findings
 from splitbrain.targets import FINDINGS
 
 SEEDS = "1,2,3"
@@ -24,7 +24,7 @@ SEEDS = "1,2,3"
 
 def run(finding: Finding, side: str, seed: int) -> dict[str, Any]:
     """Make one run, and return its figures. If the outcome is not the expected one, they include the run's name and message."""
-    row = try_side(finding, side, seed, "", "store")
+    row = run_side(finding, side, seed, "", "store")
     if row.exit_code == EXIT_INTERRUPTED:
         sys.exit("interrupted; the cases before this one are stored")
     if row.valid is not None:
@@ -43,9 +43,9 @@ def run(finding: Finding, side: str, seed: int) -> dict[str, Any]:
 
 def main() -> int:
     """Run the findings that the command line names, or all of them."""
-    validation, requested = Proof("findings"), [word for word in sys.argv[1:] if not word.startswith("-")]
+    validation, requested = Validation("findings"), [word for word in sys.argv[1:] if not word.startswith("-")]
     seeds = next((word.partition("=")[2] for word in sys.argv if word.startswith("--seeds=")), SEEDS)
-    for finding in findings_of(FINDINGS, requested):
+    for finding in read_findings(FINDINGS, requested):
         for side in SIDES:
             for seed in map(int, seeds.split(",")):
                 validation.run_case(f"{finding.name} {side} {seed}", partial(run, finding, side, seed))

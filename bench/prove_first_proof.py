@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from proof import Proof, named, splitbrain
+from validation import Validation, select_cases, run_splitbrain
 
 from splitbrain.harness.store.events import read_events
 
@@ -26,11 +26,11 @@ KINDS = {
 }
 
 
-def stopped(line: str) -> dict[str, Any]:
+def run_until_anomaly(line: str) -> dict[str, Any]:
     """Make one run. Pass if the anomaly was detected during the load, and the run then healed, made its final reads and was checked."""
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as store:
         limits = f"--healthy 1 --time-limit {LIMIT_S} --seed 1 --stop-on-anomaly --quiet --json"
-        code, output, _ = splitbrain("run", *line.split(), *limits.split(), "--store", store)
+        code, output, _ = run_splitbrain("run", *line.split(), *limits.split(), "--store", store)
         results = json.loads(next((text for text in output.splitlines() if text.startswith("{")), "{}"))
         if not results:
             return {"passed": False, "exit": code, "said": output.splitlines()[-3:]}
@@ -49,9 +49,9 @@ def stopped(line: str) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("first_proof")
-    for name in named(KINDS):
-        validation.run_case(name, partial(stopped, KINDS[name]))
+    validation = Validation("first_proof")
+    for name in select_cases(KINDS):
+        validation.run_case(name, partial(run_until_anomaly, KINDS[name]))
     return validation.finish()
 
 

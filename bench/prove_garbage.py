@@ -21,14 +21,14 @@ from pathlib import Path
 from typing import Any
 
 from garbage import garbage
-from proof import TOP, Proof
+from validation import TOP, Validation
 
 sys.path.insert(0, str(TOP))
 CORPORA = TOP.parent / "shared" / "corpora"
-EACH, BATCHES, BUDGET_S = 500, 20, 20.0
+FILES_PER_BATCH, BATCHES, BUDGET_S = 500, 20, 20.0
 
 
-def judged(path: Path) -> tuple[int, dict[str, Any], str]:
+def run_check(path: Path) -> tuple[int, dict[str, Any], str]:
     """Check one file. Return the exit code, the JSON object and stderr."""
     from splitbrain.harness.cli.app import main
 
@@ -51,7 +51,7 @@ def wrong(path: Path, ends: Counter[str]) -> str:
     """Check one file, and return what is wrong with the outcome, or "". `ends` counts the outcomes."""
     start = time.monotonic()
     try:
-        code, results, err = judged(path)
+        code, results, err = run_check(path)
     except BaseException as error:  # a user would have seen any exception as a traceback
         return f"{type(error).__name__}: {error}"
     seconds = time.monotonic() - start
@@ -65,17 +65,17 @@ def wrong(path: Path, ends: Counter[str]) -> str:
         return f"a checker raised: {results.get('reason')} {results.get('notes')}"
     if code == 254:
         return "" if "Way out" in results["error"] else f"no way out: {results['error']}"
-    return _again(path, results)
+    return _check_converted(path, results)
 
 
-def _again(path: Path, results: dict[str, Any]) -> str:
+def _check_converted(path: Path, results: dict[str, Any]) -> str:
     """Convert a readable history to our format and check it again. Return a message if the verdict changes, else ""."""
     from splitbrain.harness.history.read import read_history
     from splitbrain.harness.history.write import write_history
 
     other = path.with_name("again.jsonl")
     write_history(read_history(path), other)
-    _, again, _ = judged(other)
+    _, again, _ = run_check(other)
     return (
         ""
         if again.get("valid") == results["valid"]
@@ -84,20 +84,20 @@ def _again(path: Path, results: dict[str, Any]) -> str:
 
 
 def main() -> int:
-    validation = Proof("garbage")
+    validation = Validation("garbage")
     for batch in range(BATCHES):
 
         def run(batch: int = batch) -> dict[str, Any]:
             ends: Counter[str] = Counter()
             found = []
             with tempfile.TemporaryDirectory() as folder:
-                for name, data in itertools.islice(garbage(batch, CORPORA), EACH):
+                for name, data in itertools.islice(garbage(batch, CORPORA), FILES_PER_BATCH):
                     path = Path(folder) / "file"
                     path.write_bytes(data)
                     if problem := wrong(path, ends):
                         found.append(f"{name}: {problem}")
                         print("   ", found[-1][:600], flush=True)
-            return {"passed": not found, "files": EACH, **ends, "wrong": len(found), "first": found[:1]}
+            return {"passed": not found, "files": FILES_PER_BATCH, **ends, "wrong": len(found), "first": found[:1]}
 
         validation.run_case(f"seed {batch}", run)
     return validation.finish()

@@ -23,14 +23,14 @@ import time
 from pathlib import Path
 from typing import Any
 
-from kill9_traces import ONLY_HEAL, agents, kinds, parent, remains, traces
-from proof import TOP, Proof, splitbrain
+from kill9_traces import NEED_HEAL, find_agent_pids, extract_kinds, read_parent_pid, find_leftovers, find_traces
+from validation import TOP, Validation, run_splitbrain
 
-MOMENTS = 25
+KILL_COUNT = 25
 LIMIT_S = 10.0
-AT_ONCE = 7  # faults that start together; the rest follow, one every STEP_S
+INITIAL_FAULTS = 7  # faults that start together; the rest follow, one every STEP_S
 STEP_S = 0.6
-LINES = (  # fault, selector, parameters
+SCHEDULE_LINES = (  # fault, selector, parameters
     ("partition", "minority", 'shape = "split"'),
     ("pause", "n2", ""),
     ("clock", "all", 'shape = "bump"\noffset = "700ms"'),
@@ -52,15 +52,15 @@ LINES = (  # fault, selector, parameters
 )
 
 
-def schedule(turn: int, only: tuple[str, ...] = ()) -> Path:
+def write_schedule(turn: int, only: tuple[str, ...] = ()) -> Path:
     """Write a schedule that injects every kind of fault, in an order that depends on `turn`, and return its path.
 
     With `only`, it injects just these kinds, all at once.
     """
-    lines = [line for line in LINES if line[0] in only] if only else [LINES[(turn * 5 + i) % len(LINES)] for i in range(len(LINES))]
+    lines = [line for line in SCHEDULE_LINES if line[0] in only] if only else [SCHEDULE_LINES[(turn * 5 + i) % len(SCHEDULE_LINES)] for i in range(len(SCHEDULE_LINES))]
     text = ""
     for place, (fault, target, params) in enumerate(lines):
-        at_s = 0.3 if only else 0.3 + max(0, place - AT_ONCE + 1) * STEP_S
+        at_s = 0.3 if only else 0.3 + max(0, place - INITIAL_FAULTS + 1) * STEP_S
         text += f'[[line]]\nat = "{at_s:.1f}s"\nfault = "{fault}"\ntarget = "{target}"\nfor = "100s"\n{params}\n\n'
     path = Path(tempfile.mkdtemp(prefix="kill9-")) / "schedule.toml"
     path.write_text(text)
@@ -106,7 +106,7 @@ class Run:
 
     def list_agent_pids(self) -> list[int]:
         """Return the pids of the agent, its watchdog and their children."""
-        return agents(self.id, self.process.pid)
+        return find_agent_pids(self.id, self.process.pid)
 
     def abort(self) -> dict[str, Any]:
         """Kill a run that did not reach its fault phase, and return the figures of a failed case."""
@@ -124,66 +124,66 @@ class Run:
         return sorted(found)
 
 
-def gone(run: Run, allowed: set[str] = frozenset(), limit_s: float = LIMIT_S) -> tuple[list[str], float]:  # type: ignore[assignment]
+def wait_until_healed(run: Run, allowed: set[str] = frozenset(), limit_s: float = LIMIT_S) -> tuple[list[str], float]:  # type: ignore[assignment]
     """Wait until only traces of the allowed kinds remain. Return the other traces that are left, and the seconds waited."""
     start = time.monotonic()
     while True:
-        left = [line for line in traces(run.id) if line.partition(":")[0] not in allowed]
+        left = [line for line in find_traces(run.id) if line.partition(":")[0] not in allowed]
         took_s = time.monotonic() - start
         if not left or took_s > limit_s:
             return left, round(took_s, 1)
         time.sleep(0.2)
 
 
-def healed(run: Run) -> dict[str, Any]:
+def run_heal(run: Run) -> dict[str, Any]:
     """Run `splitbrain heal` twice, and return what remained before and after."""
-    kept = sorted(kinds(remains(run.id)))
-    code, output, _ = splitbrain("heal")
-    again, second_output, _ = splitbrain("heal")
-    left = remains(run.id) + traces(run.id)
+    kept = sorted(extract_kinds(find_leftovers(run.id)))
+    code, output, _ = run_splitbrain("heal")
+    again, second_output, _ = run_splitbrain("heal")
+    left = find_leftovers(run.id) + find_traces(run.id)
     clean = code == 0 and again == 0 and "nothing is left" in second_output and "Traceback" not in output + second_output and not left
     return {"kept_until_heal": kept, "heal": output.strip().splitlines()[-1:], "after_heal": left[:3], "clean": clean}
 
 
-def harness(cluster: str, number: int) -> dict[str, Any]:
+def kill_harness(cluster: str, number: int) -> dict[str, Any]:
     """Kill the harness at a random moment. Its faults must end, and its history must still be checkable."""
-    run = Run(cluster, schedule(number), 60)
+    run = Run(cluster, write_schedule(number), 60)
     if run.folder is None:
         return run.abort()
     time.sleep(random.Random(number).uniform(0.5, 9.0))
-    active = traces(run.id, run.list_agent_pids())
+    active = find_traces(run.id, run.list_agent_pids())
     injected = run.list_injected()
     run.process.kill()
     run.process.wait()
-    left, gone_s = gone(run)
-    code, output, _ = splitbrain("check", str(run.folder))
-    after = healed(run)
+    left, gone_s = wait_until_healed(run)
+    code, output, _ = run_splitbrain("check", str(run.folder))
+    after = run_heal(run)
     passed = not left and code in (0, 1, 2) and "Traceback" not in output and after["clean"]
-    figures = {"injected": injected, "active": sorted(kinds(active)), "left_after_10s": left[:5], "gone_after_s": gone_s, "check": code}
+    figures = {"injected": injected, "active": sorted(extract_kinds(active)), "left_after_10s": left[:5], "gone_after_s": gone_s, "check": code}
     return {"passed": passed, **figures, **after}
 
 
-HELD = ("partition", "pause", "clock", "slow_cpu", "delay", "disk_slow", "scheduling", "fds", "memory", "flap")
+LASTING_FAULTS = ("partition", "pause", "clock", "slow_cpu", "delay", "disk_slow", "scheduling", "fds", "memory", "flap")
 READY_S = 25.0  # time for all of these to take effect on a loaded machine
 
 
-def held(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
+def start_faulty_run(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
     """Start a run and wait until all of LASTING_FAULTS are active. Return the run and the kinds of its traces."""
-    run = Run(cluster, schedule(0, HELD), time_limit)
+    run = Run(cluster, write_schedule(0, LASTING_FAULTS), time_limit)
     deadline = time.monotonic() + READY_S
-    while run.folder is not None and len(run.list_injected()) < len(HELD) and time.monotonic() < deadline and run.process.poll() is None:
+    while run.folder is not None and len(run.list_injected()) < len(LASTING_FAULTS) and time.monotonic() < deadline and run.process.poll() is None:
         time.sleep(0.1)
-    return run, kinds(traces(run.id, run.list_agent_pids())) if run.folder is not None else set()
+    return run, extract_kinds(find_traces(run.id, run.list_agent_pids())) if run.folder is not None else set()
 
 
-def tree(run: Run) -> tuple[int, int, list[int]]:
+def find_agent_tree(run: Run) -> tuple[int, int, list[int]]:
     """Return the pids of the watchdog, of the agent, and of all their processes."""
     pids = run.list_agent_pids()
-    watchdog = next(pid for pid in pids if parent(pid) not in pids)
-    return watchdog, next(pid for pid in pids if parent(pid) == watchdog), pids
+    watchdog = next(pid for pid in pids if read_parent_pid(pid) not in pids)
+    return watchdog, next(pid for pid in pids if read_parent_pid(pid) == watchdog), pids
 
 
-def ended(run: Run) -> dict[str, Any]:
+def wait_for_end(run: Run) -> dict[str, Any]:
     """Wait for the run to end by itself, and return how it ended."""
     try:
         code = run.process.wait(150)
@@ -194,44 +194,44 @@ def ended(run: Run) -> dict[str, Any]:
     return {"exit": code, "said": lines[-3:], "clear": code in (0, 2) and "Traceback" not in run.output}
 
 
-def helper(cluster: str) -> dict[str, Any]:
+def kill_agent(cluster: str) -> dict[str, Any]:
     """Kill the agent. Its watchdog must heal, and the harness must notice and either continue with a new agent or end as failed."""
-    run, active = held(cluster, 40)
+    run, active = start_faulty_run(cluster, 40)
     if run.folder is None:
         return run.abort()
     injected = run.list_injected()
-    _, agent, before = tree(run)
+    _, agent, before = find_agent_tree(run)
     os.kill(agent, signal.SIGKILL)
-    left, gone_s = gone(run, {"helper"})
+    left, gone_s = wait_until_healed(run, {"helper"})
     noticed = '"agent-lost"' in (run.folder / "events.jsonl").read_text()
     restored = bool(set(run.list_agent_pids()) - set(before))
-    end = ended(run)
-    after = healed(run)
+    end = wait_for_end(run)
+    after = run_heal(run)
     passed = bool(active) and not left and noticed and end["clear"] and after["clean"] and after["kept_until_heal"] == []
     figures = {"injected": injected, "active": sorted(active), "left_after_10s": left[:5], "gone_after_s": gone_s}
     return {"passed": passed, **figures, "noticed": noticed, "restored_by_then": restored, **end, **after}
 
 
-def both(cluster: str, with_harness: bool) -> dict[str, Any]:
+def kill_agent_and_watchdog(cluster: str, with_harness: bool) -> dict[str, Any]:
     """Kill the agent, its watchdog and their children at once, and optionally the harness.
 
     Link faults must end when their leases expire. Only the kinds in `ONLY_HEAL` may remain, and `splitbrain heal` must remove them.
     """
-    run, active = held(cluster, 40)
+    run, active = start_faulty_run(cluster, 40)
     if run.folder is None:
         return run.abort()
     injected = run.list_injected()
-    _, _, pids = tree(run)
+    _, _, pids = find_agent_tree(run)
     for pid in [*pids, *([run.process.pid] if with_harness else [])]:
         os.kill(pid, signal.SIGKILL)
-    left, gone_s = gone(run, ONLY_HEAL | (set() if with_harness else {"helper"}))
+    left, gone_s = wait_until_healed(run, NEED_HEAL | (set() if with_harness else {"helper"}))
     time.sleep(max(0.0, LIMIT_S - gone_s))
-    rest = kinds(traces(run.id)) - {"helper"}
+    rest = extract_kinds(find_traces(run.id)) - {"helper"}
     if with_harness:
         run.process.wait()
-    end = {"clear": True} if with_harness else ended(run)
-    exact = rest == active & ONLY_HEAL if with_harness and cluster == "docker" else rest <= active & ONLY_HEAL
-    after = healed(run)
+    end = {"clear": True} if with_harness else wait_for_end(run)
+    exact = rest == active & NEED_HEAL if with_harness and cluster == "docker" else rest <= active & NEED_HEAL
+    after = run_heal(run)
     figures = {
         "injected": injected,
         "active": sorted(active),
@@ -288,45 +288,45 @@ class Proxy:
             return
 
 
-def engine(back_after_s: float) -> dict[str, Any]:
+def lose_docker_api(back_after_s: float) -> dict[str, Any]:
     """Disconnect the Docker API during the fault phase. It returns after `back_after_s`, or after the run if that is 0."""
     proxy = Proxy()
     proxy.open()
-    run = Run("docker", schedule(0, HELD), 25, {"DOCKER_HOST": f"unix://{proxy.path}"})
+    run = Run("docker", write_schedule(0, LASTING_FAULTS), 25, {"DOCKER_HOST": f"unix://{proxy.path}"})
     if run.folder is None:
         return run.abort()
     time.sleep(8)
-    active, injected = kinds(traces(run.id, run.list_agent_pids())), run.list_injected()
+    active, injected = extract_kinds(find_traces(run.id, run.list_agent_pids())), run.list_injected()
     proxy.close()
-    left, gone_s = gone(run)
+    left, gone_s = wait_until_healed(run)
     if back_after_s:
         time.sleep(max(0.0, back_after_s - gone_s))
         proxy.open()
-    end = ended(run)
+    end = wait_for_end(run)
     if not back_after_s:
         proxy.open()
-    after = healed(run)
+    after = run_heal(run)
     figures = {"injected": injected, "active": sorted(active), "left_after_10s": left[:5], "gone_after_s": gone_s}
     return {"passed": bool(active) and (bool(back_after_s) or not left) and end["clear"] and after["clean"], **figures, **end, **after}
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("kill9")
+    validation = Validation("kill9")
     words = [word for word in sys.argv[1:] if not word.startswith("-")]
-    numbers = [int(word) for word in words if word.isdigit()] or list(range(1, MOMENTS + 1))
+    numbers = [int(word) for word in words if word.isdigit()] or list(range(1, KILL_COUNT + 1))
     parts = [name for name in ("helper", "both", "engine", "harness") if name in words] or ["helper", "both", "engine", "harness"]
     for cluster in [name for name in ("local", "docker") if name in words] or ["local", "docker"]:
         if "helper" in parts:
-            validation.run_case(f"{cluster}: agent killed", lambda c=cluster: helper(c))
+            validation.run_case(f"{cluster}: agent killed", lambda c=cluster: kill_agent(c))
         if "both" in parts:
-            validation.run_case(f"{cluster}: agent and watchdog killed", lambda c=cluster: both(c, False))
-            validation.run_case(f"{cluster}: agent, watchdog and harness killed", lambda c=cluster: both(c, True))
+            validation.run_case(f"{cluster}: agent and watchdog killed", lambda c=cluster: kill_agent_and_watchdog(c, False))
+            validation.run_case(f"{cluster}: agent, watchdog and harness killed", lambda c=cluster: kill_agent_and_watchdog(c, True))
         if "engine" in parts and cluster == "docker":
-            validation.run_case("docker: API lost", lambda: engine(0))
-            validation.run_case("docker: API lost for 12 s", lambda: engine(12))
+            validation.run_case("docker: API lost", lambda: lose_docker_api(0))
+            validation.run_case("docker: API lost for 12 s", lambda: lose_docker_api(12))
         for number in numbers if "harness" in parts else ():
-            validation.run_case(f"{cluster}: harness killed, moment {number} of all kinds", lambda c=cluster, n=number: harness(c, n))
+            validation.run_case(f"{cluster}: harness killed, moment {number} of all kinds", lambda c=cluster, n=number: kill_harness(c, n))
     return validation.finish()
 
 

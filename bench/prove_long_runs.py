@@ -22,10 +22,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from proof import TOP, Proof
+from validation import TOP, Validation
 
-HEALTHY_S, VERDICT_S, EVERY_S, PRIORITY = 2, 30, 5.0, -10
-MARKS = (0.1, 0.5, 1.0)  # fractions of the load time: after 1, 5 and 10 minutes
+HEALTHY_S, MAX_VERDICT_S, SAMPLE_INTERVAL_S, PRIORITY = 2, 30, 5.0, -10
+MEMORY_CHECKPOINTS = (0.1, 0.5, 1.0)  # fractions of the load time: after 1, 5 and 10 minutes
 RUNS = {
     "postgres": "run postgres --cluster docker -o isolation=serializable",
     "redis": "run redis --cluster docker",
@@ -36,7 +36,7 @@ RUNS = {
 def main() -> int:
     """Run the systems that the command line names, or all of them."""
     minutes = float(next((word.partition("=")[2] for word in sys.argv if word.startswith("--minutes=")), "10"))
-    validation = Proof("long_runs")
+    validation = Validation("long_runs")
     for system in [name for name in RUNS if name in sys.argv[1:]] or list(RUNS):
         validation.run_case(f"{system}, {minutes:g} minutes", partial(run, RUNS[system], minutes))
     return validation.finish()
@@ -53,26 +53,26 @@ def run(line: str, minutes: float) -> dict[str, Any]:
         )
         samples, prioritized = list[tuple[float, int]](), False  # (wall clock, MB); whether the priority was raised
         while process.poll() is None:
-            ours = processes(process.pid)
-            samples.append((time.time(), sum(map(_kb, ours)) >> 10))
+            ours = find_harness_pids(process.pid)
+            samples.append((time.time(), sum(map(_read_pss_kb, ours)) >> 10))
             if not prioritized and os.geteuid() == 0 and _is_healing(started):
                 prioritized = True
                 for pid in ours:
                     with contextlib.suppress(OSError):  # it has ended
                         os.setpriority(os.PRIO_PROCESS, pid, PRIORITY)
-            time.sleep(EVERY_S if len(samples) * EVERY_S < 60 * minutes else 0.5)
+            time.sleep(SAMPLE_INTERVAL_S if len(samples) * SAMPLE_INTERVAL_S < 60 * minutes else 0.5)
         output.seek(0)
         printed = output.read()
     results = json.loads(next((text for text in printed.splitlines() if text.startswith("{")), "{}"))
     if not results.get("path"):
         return {"passed": False, "exit": process.returncode, "said": printed.strip()[-400:]}
     folder = TOP / results["path"]
-    load_start, heal_start = _phases(folder / "events.jsonl")
+    load_start, heal_start = _read_phase_times(folder / "events.jsonl")
     facts = results["checkers"]["stats"]["facts"]
     after_s = (folder / "results.json").stat().st_mtime - heal_start
-    marks = [min(samples, key=lambda sample: abs(sample[0] - load_start - part * 60 * minutes))[1] for part in MARKS]
+    marks = [min(samples, key=lambda sample: abs(sample[0] - load_start - part * 60 * minutes))[1] for part in MEMORY_CHECKPOINTS]
     return {
-        "passed": process.returncode == 0 and after_s <= VERDICT_S,
+        "passed": process.returncode == 0 and after_s <= MAX_VERDICT_S,
         "exit": process.returncode,
         "workload": json.loads((folder / "history.jsonl").open().readline())["workload"],
         "ops": facts["ops"],
@@ -91,17 +91,17 @@ def _is_healing(since: float) -> bool:
     return events.is_file() and events.stat().st_mtime > since and '"phase":"heal"' in events.read_text()
 
 
-def processes(pid: int) -> set[int]:
+def find_harness_pids(pid: int) -> set[int]:
     """Return the pids of this process, of the fault agents in containers, and of all their descendants."""
     agents = set()
     for folder in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):  # it has ended
             if b"/splitbrain/agent" in (folder / "cmdline").read_bytes():
                 agents.add(int(folder.name))
-    return below({pid} | agents)
+    return add_descendants({pid} | agents)
 
 
-def below(pids: set[int]) -> set[int]:
+def add_descendants(pids: set[int]) -> set[int]:
     """Return the given pids and those of their descendants."""
     ours, parents = set(pids), {}
     for folder in Path("/proc").glob("[0-9]*"):
@@ -112,7 +112,7 @@ def below(pids: set[int]) -> set[int]:
     return ours
 
 
-def _kb(pid: int) -> int:
+def _read_pss_kb(pid: int) -> int:
     try:
         lines = Path(f"/proc/{pid}/smaps_rollup").read_text().splitlines()
     except OSError:
@@ -120,7 +120,7 @@ def _kb(pid: int) -> int:
     return next((int(text.split()[1]) for text in lines if text.startswith("Pss:")), 0)
 
 
-def _phases(path: Path) -> tuple[float, float]:
+def _read_phase_times(path: Path) -> tuple[float, float]:
     """Return the wall-clock times at which the load and the heal phase began."""
     events = [json.loads(line) for line in path.read_text().splitlines()]
     origin = events[0]["wall_ns"] - events[0]["time"]

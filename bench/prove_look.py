@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from proof import TOP, Proof, splitbrain
+from validation import TOP, Validation, run_splitbrain
 
 NAME, LIMIT_S = "stall", 60
 PROJECT = TOP / "bench" / "projects" / "redis"
@@ -31,53 +31,53 @@ def compose(*words: str) -> None:
 
 
 @contextmanager
-def project() -> Iterator[None]:
+def start_project() -> Iterator[None]:
     """Start the project, wait until it can be tested, and take it down afterwards."""
     try:
         compose("up", "-d", "--build")
         deadline = time.monotonic() + READY_S
-        while splitbrain("look", "--compose", NAME)[0] and time.monotonic() < deadline:
+        while run_splitbrain("look", "--compose", NAME)[0] and time.monotonic() < deadline:
             time.sleep(1)
         yield
     finally:
         compose("down", "-v", "-t", "1")
 
 
-def cli(container: str, *words: str) -> str:
+def run_redis_cli(container: str, *words: str) -> str:
     """Run redis-cli in one of the project's containers, and return its output."""
-    command = ["docker", "exec", "-e", f"REDISCLI_AUTH={password()}", f"{NAME}_{container}_1", "redis-cli", *words]
+    command = ["docker", "exec", "-e", f"REDISCLI_AUTH={read_password()}", f"{NAME}_{container}_1", "redis-cli", *words]
     return subprocess.run(command, capture_output=True, text=True).stdout
 
 
-def password() -> str:
+def read_password() -> str:
     """Return the password from the project's .env file."""
     lines = (PROJECT / ".env").read_text().splitlines()
     return next(line.partition("=")[2] for line in lines if line.startswith("REDIS_PASSWORD="))
 
 
-def state() -> dict[str, Any]:
+def read_state() -> dict[str, Any]:
     """Return what must be the same before and after a run: containers, images, networks, restart counts and all stored data."""
     ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={NAME}"], capture_output=True, text=True)
     inspected = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.split()], capture_output=True, text=True, check=True).stdout)
-    containers = sorted([c["Name"], c["Id"], c["Image"], c["RestartCount"], *_stands(c)] for c in inspected)
-    keys = sorted(cli("redis", "--scan").split())
-    return {"containers": containers, "data": {key: cli("redis", "get", key).strip() for key in keys}}
+    containers = sorted([c["Name"], c["Id"], c["Image"], c["RestartCount"], *_describe_container(c)] for c in inspected)
+    keys = sorted(run_redis_cli("redis", "--scan").split())
+    return {"containers": containers, "data": {key: run_redis_cli("redis", "get", key).strip() for key in keys}}
 
 
-def _stands(container: dict[str, Any]) -> list[Any]:
+def _describe_container(container: dict[str, Any]) -> list[Any]:
     addresses = [f"{name} {each['IPAddress']}" for name, each in container["NetworkSettings"]["Networks"].items()]
     return [container["State"]["Running"], container["State"]["Paused"], *sorted(addresses)]
 
 
 def run(want: int, *arguments: str) -> dict[str, Any]:
     """Make one run on a fresh project. Return its verdict, its total time, and whether the project is unchanged."""
-    with project():
-        before = state()
-        code, output, seconds = splitbrain("run", *arguments, "--compose", NAME, "--time-limit", str(LIMIT_S), "--json", timeout_s=300)
-        after = state()
+    with start_project():
+        before = read_state()
+        code, output, seconds = run_splitbrain("run", *arguments, "--compose", NAME, "--time-limit", str(LIMIT_S), "--json", timeout_s=300)
+        after = read_state()
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
-    secret_seen = password() in output or any(
-        password() in path.read_text(errors="replace") for path in (TOP / "store/latest").rglob("*.*")
+    secret_seen = read_password() in output or any(
+        read_password() in path.read_text(errors="replace") for path in (TOP / "store/latest").rglob("*.*")
     )
     return {
         "passed": code == want and before == after and not secret_seen,
@@ -90,34 +90,34 @@ def run(want: int, *arguments: str) -> dict[str, Any]:
     }
 
 
-def killed() -> dict[str, Any]:
+def kill_and_heal() -> dict[str, Any]:
     """Kill the harness during a run, and check that `splitbrain heal` removes what it wrote."""
-    with project():
-        before = state()
+    with start_project():
+        before = read_state()
         command = [sys.executable, "-P", "-m", "splitbrain", "run", "--compose", NAME, "--quiet", "--time-limit", "60"]
         process = subprocess.Popen(command, cwd=TOP, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         deadline = time.monotonic() + READY_S
-        while "splitbrain:" not in cli("redis", "--scan") and time.monotonic() < deadline:
+        while "splitbrain:" not in run_redis_cli("redis", "--scan") and time.monotonic() < deadline:
             time.sleep(0.5)
         time.sleep(3)
         os.kill(process.pid, signal.SIGKILL)
         process.wait()
-        left = [key for key in state()["data"] if key.startswith("splitbrain:")]
-        code, output, _ = splitbrain("heal")
-        after = state()
+        left = [key for key in read_state()["data"] if key.startswith("splitbrain:")]
+        code, output, _ = run_splitbrain("heal")
+        after = read_state()
     return {"passed": bool(left) and code == 0 and before == after, "left": len(left), "exit": code, "said": output.strip()[-400:]}
 
 
 CASES: dict[str, Callable[[], dict[str, Any]]] = {
     **{f"lost-{seed}": lambda seed=seed: run(1, "--seed", str(seed)) for seed in (1, 2, 3)},  # type: ignore[misc]
     "wait": lambda: run(0, "redis", "-o", "wait=1", "--schedule", "abandoned-primary"),
-    "killed": killed,
+    "killed": kill_and_heal,
 }
 
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation = Proof("look")
+    validation = Validation("look")
     for name in [name for name in CASES if name in sys.argv[1:]] or list(CASES):
         validation.run_case(name, CASES[name])
     return validation.finish()

@@ -19,20 +19,20 @@ from pathlib import Path
 from typing import Any
 
 import psutil
-from proof import Proof, named, splitbrain
+from validation import Validation, select_cases, run_splitbrain
 
-LAX = "quorum_store --workload register -o mode=lww -o r=1 -o w=1 --nemesis partition"
+WEAK_QUORUMS = "quorum_store --workload register -o mode=lww -o r=1 -o w=1 --nemesis partition"
 FINDING = f"""
 [stale]
 about = "reads of one replica are stale"
-risky = "run {LAX} --healthy 1 --time-limit 3"
+risky = "run {WEAK_QUORUMS} --healthy 1 --time-limit 3"
 safe = "run quorum_store --workload register -o mode=abd --nemesis partition --healthy 1 --time-limit 3"
 finds = ["nonlinearizable"]
 """
 SERIES = {  # name -> command, file of figures, expected number of runs (for a search: the minimum, numbered without gaps)
     "track": ("track --findings . --repeat 1", "track.jsonl", 2),
     "matrix": ("matrix quorum_store --pattern durability --sides off,near", "matrix*.jsonl", 2),
-    "search": (f"search {LAX} --time-limit 3 --for 40s --no-shrink", "search-*/runs.jsonl", 3),
+    "search": (f"search {WEAK_QUORUMS} --time-limit 3 --for 40s --no-shrink", "search-*/runs.jsonl", 3),
     "track-with-tls": ("track --findings . --repeat 1", "track.jsonl", 2),
 }
 WAIT_S = 120
@@ -48,7 +48,7 @@ def wait_for(done: Callable[[], Any], what: str) -> None:
         time.sleep(0.1)
 
 
-def certificates(place: Path) -> dict[str, str]:
+def create_tls_settings(place: Path) -> dict[str, str]:
     """Create one certificate that all sides present and require, and return Dask's TLS settings for it."""
     key, certificate = str(place / "key.pem"), str(place / "certificate.pem")
     making = "openssl req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=splitbrain"
@@ -60,7 +60,7 @@ def certificates(place: Path) -> dict[str, str]:
 
 
 @contextlib.contextmanager
-def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil.Popen]]]:
+def start_dask(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil.Popen]]]:
     """Start a scheduler and two workers. Yield the scheduler's address and the three processes."""
     processes: list[psutil.Popen] = []
 
@@ -87,16 +87,16 @@ def cluster(place: Path, tls: dict[str, str]) -> Iterator[tuple[str, list[psutil
             process.wait()
 
 
-def series(name: str) -> dict[str, Any]:
+def run_series(name: str) -> dict[str, Any]:
     """Run one series, and kill a worker as soon as its first run has a history."""
     line, figures, runs = SERIES[name]
     with tempfile.TemporaryDirectory(prefix="sb-") as scratch:
         place, store = Path(scratch), Path(scratch) / "store"
         (place / "quorum_store.toml").write_text(FINDING)
-        tls = certificates(place) if name.endswith("tls") else {}
-        with cluster(place, tls) as (address, processes), ThreadPoolExecutor(1) as pool:
+        tls = create_tls_settings(place) if name.endswith("tls") else {}
+        with start_dask(place, tls) as (address, processes), ThreadPoolExecutor(1) as pool:
             words = [scratch if word == "." else word for word in line.split()]
-            running = pool.submit(splitbrain, *words, "--scheduler", address, "--store", str(store), env=tls)
+            running = pool.submit(run_splitbrain, *words, "--scheduler", address, "--store", str(store), env=tls)
             wait_for(lambda: running.done() or any((place / "a").glob("*/store/*/history.jsonl")), "no run on the first worker")
             listening = {each.laddr.ip for process in processes for each in process.net_connections() if each.status == "LISTEN"}
             orphans = processes[1].children()
@@ -116,9 +116,9 @@ def series(name: str) -> dict[str, Any]:
 
 def main() -> int:
     """Run the series that the command line names, or all of them."""
-    validation = Proof("machines")
-    for name in named(SERIES):
-        validation.run_case(name, partial(series, name))
+    validation = Validation("machines")
+    for name in select_cases(SERIES):
+        validation.run_case(name, partial(run_series, name))
     return validation.finish()
 
 

@@ -21,14 +21,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from overlap_state import differences, says, state
-from proof import TOP, Proof
+from overlap_state import list_differences, read_output, read_project_state
+from validation import TOP, Validation
 
-from splitbrain.harness.registry import names
+from splitbrain.harness.core.registry import list_registered
 
-AT_ONCE, KILL_EVERY_S, SETTLE_S, END_S = 3, 60.0, 90.0, 180.0
-DAMAGE = {"bit_flip", "truncate", "chunks"}  # permanent damage, so used only on the node whose files are not needed
-REFUSED = {"power", "disk_full", "disk_eio", "upgrade", "membership"}  # refused on attached containers, so chosen rarely
+HARNESS_COUNT, KILL_EVERY_S, SETTLE_S, COMMAND_TIMEOUT_S = 3, 60.0, 90.0, 180.0
+DAMAGING_FAULTS = {"bit_flip", "truncate", "chunks"}  # permanent damage, so used only on the node whose files are not needed
+REFUSED_FAULTS = {"power", "disk_full", "disk_eio", "upgrade", "membership"}  # refused on attached containers, so chosen rarely
 REDIS = "redis-server --protected-mode no --repl-timeout 15 --repl-ping-replica-period 5"
 COMPOSE = f"""version: "2.4"
 services:
@@ -65,7 +65,7 @@ volumes: {{first: {{}}, second: {{}}, third: {{}}, written: {{}}}}
 
 
 @contextmanager
-def project() -> Iterator[str]:
+def start_project() -> Iterator[str]:
     """Start the Compose project, wait until it has settled, and yield its name."""
     name = "overlap"
     with tempfile.TemporaryDirectory() as folder:
@@ -91,7 +91,7 @@ class Harnesses:
 
     def run(self) -> None:
         """Inject faults until the time is over and all commands have ended. Kill one command each minute."""
-        threads = [threading.Thread(target=self._inject_repeatedly, args=(number,)) for number in range(AT_ONCE)]
+        threads = [threading.Thread(target=self._inject_repeatedly, args=(number,)) for number in range(HARNESS_COUNT)]
         for thread in threads:
             thread.start()
         rng, due = random.Random(self.seed), time.monotonic() + KILL_EVERY_S / 2
@@ -104,12 +104,12 @@ class Harnesses:
 
     def _inject_repeatedly(self, number: int) -> None:
         rng = random.Random(f"{self.seed} {number}")
-        kinds = [kind for kind in names("faults") if kind not in DAMAGE | REFUSED | {"command"}]
+        kinds = [kind for kind in list_registered("faults") if kind not in DAMAGING_FAULTS | REFUSED_FAULTS | {"command"}]
         while time.monotonic() < self.until:
-            kind = rng.choice([*kinds, "damage", rng.choice(sorted(REFUSED))])
+            kind = rng.choice([*kinds, "damage", rng.choice(sorted(REFUSED_FAULTS))])
             if kind == "damage":
                 selector = ["--nodes", f"{self.project}_scribe_1"]
-                kind = rng.choice(sorted(DAMAGE))
+                kind = rng.choice(sorted(DAMAGING_FAULTS))
             else:
                 selector = ["--target", rng.choice(["one", "one", "minority", "majority", "all"])]
             duration_s = rng.choice([3, 6, 10, 15])
@@ -122,11 +122,11 @@ class Harnesses:
         process = subprocess.Popen(argv, cwd=TOP, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.running[number] = process
         try:
-            out, stderr = process.communicate(timeout=END_S)
+            out, stderr = process.communicate(timeout=COMMAND_TIMEOUT_S)
         except subprocess.TimeoutExpired:
             process.kill()
             out, stderr = process.communicate()
-            self.problems.append(f"{kind}: it did not end within {END_S:g} s")
+            self.problems.append(f"{kind}: it did not end within {COMMAND_TIMEOUT_S:g} s")
         del self.running[number]
         if process.returncode == -signal.SIGKILL:
             self.outcomes["killed"] += 1
@@ -140,29 +140,29 @@ class Harnesses:
             self.problems.append(f"{kind} {' '.join(arguments)}: exit {process.returncode}: {result.get('why') or stderr.strip()[-600:]}")
 
 
-def overlap(seconds: float, seed: int) -> dict[str, object]:
+def run_overlapping(seconds: float, seed: int) -> dict[str, object]:
     """Read the project's state, inject the faults, and return whether the state is restored."""
-    with project() as name:
-        before = state(name)
+    with start_project() as name:
+        before = read_project_state(name)
         harnesses = Harnesses(name, time.monotonic() + seconds, seed)
         harnesses.run()
         deadline = time.monotonic() + SETTLE_S  # the agent of the last killed harness needs time to heal
-        while (differs := differences(before, state(name))) and time.monotonic() < deadline:
+        while (differs := list_differences(before, read_project_state(name))) and time.monotonic() < deadline:
             time.sleep(2)
         for line in [*differs, *harnesses.problems]:
             print(f"    DIFFERS {line}" if line in differs else f"    WRONG {line}", flush=True)
         if differs:
-            print(says("docker", "ps", "-a"))
+            print(read_output("docker", "ps", "-a"))
     figures = {"faults": sum(harnesses.outcomes.values()), **harnesses.outcomes, "seed": seed}
     return {"passed": not differs and not harnesses.problems, **figures, "differs": len(differs), "wrong": len(harnesses.problems)}
 
 
 def main() -> int:
     """Run one case with the given duration and seed."""
-    validation = Proof("overlap")
+    validation = Validation("overlap")
     numbers = [int(text) for text in sys.argv[1:] if text.isdigit()]
     seconds, seed = [*numbers, *(600, 1)[len(numbers) :]][:2]
-    validation.run_case(f"{seconds} s, seed {seed}", lambda: overlap(seconds, seed))
+    validation.run_case(f"{seconds} s, seed {seed}", lambda: run_overlapping(seconds, seed))
     return validation.finish()
 
 

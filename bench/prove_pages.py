@@ -20,21 +20,21 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from proof import TOP, Proof
+from validation import TOP, Validation
 
 sys.path.insert(0, str(TOP))
 
-from splitbrain.harness.cli.open_command import made_page
-from testkit.harness.stored_runs import stored
+from splitbrain.harness.cli.commands.open_command import ensure_report_page
+from testkit.harness.stored_runs import write_stored_run
 
 COMMAND = [sys.executable, "-P", "-m", "splitbrain"]
 OPTIONS = {"--workload": "register", "--nemesis": "partition", "--interval": "3", "--healthy": "2", "--time-limit": "8", "--seed": "1"}
 RUN = ["quorum_store", "--quiet", *(word for option in OPTIONS.items() for word in option)]
 TIME_AXIS = "const t = Bokeh.documents[0].get_model_by_name('time'); return [t.start, t.end]"
-LOOKS = {"light": (1280, "light"), "dark": (1280, "dark"), "narrow": (400, "light")}
+STYLES = {"light": (1280, "light"), "dark": (1280, "dark"), "narrow": (400, "light")}
 
 
-def browser(width: int, scheme: str) -> Any:
+def start_browser(width: int, scheme: str) -> Any:
     """Start a headless Chromium with this window width and colour scheme."""
     from selenium import webdriver
 
@@ -54,23 +54,23 @@ def browser(width: int, scheme: str) -> Any:
     return chrome
 
 
-def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
+def check_page(folder: Path, width: int, scheme: str) -> dict[str, Any]:
     """Open a run's page and exercise it: zoom, hover, jump to a finding's time, step through a witness, and check accessible names."""
     from selenium.webdriver.common.keys import Keys
 
     start = time.perf_counter()
-    page = made_page(folder)
+    page = ensure_report_page(folder)
     build_s, size = time.perf_counter() - start, page.stat().st_size
-    driver = browser(width, scheme)
+    driver = start_browser(width, scheme)
     run_script = driver.execute_script
     try:
         driver.get(page.as_uri())
         wait = "const done = arguments[0], ask = () => Bokeh.documents[0]?.is_idle ? done(performance.now()) : setTimeout(ask, 5); ask()"
         drawn_ms = driver.execute_async_script(wait)
         text_ms = run_script("return performance.getEntriesByName('first-contentful-paint')[0]?.startTime ?? -1")
-        _picture(driver, f"{folder.name}-{width}-{scheme}")
+        _save_screenshot(driver, f"{folder.name}-{width}-{scheme}")
         full_range, wide = run_script(TIME_AXIS), run_script("return document.documentElement.scrollWidth > innerWidth + 1")
-        used = {"zoom": _zooms(driver), "hover": _hovers(driver)}
+        used = {"zoom": _can_zoom(driver), "hover": _shows_tooltip(driver)}
         if run_script("return document.querySelector('.finding [data-begin]') !== null"):
             run_script("document.querySelector('.finding [data-begin]').click()")
             zoomed_range = run_script(TIME_AXIS)
@@ -81,7 +81,7 @@ def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
             first = run_script(read_announcement)
             driver.find_element("css selector", ".steps").send_keys(Keys.ARROW_DOWN)
             used["step"], used["keys"] = "#" in first, "#" in run_script(read_announcement) and run_script(read_announcement) != first
-        used["names"] = _named(driver)
+        used["names"] = _has_accessible_names(driver)
         errors = [entry["message"][:200] for entry in driver.get_log("browser") if entry["level"] == "SEVERE"]
         hacked = "HACKED" in driver.title
     finally:
@@ -97,14 +97,14 @@ def look(folder: Path, width: int, scheme: str) -> dict[str, Any]:
     }
 
 
-def _picture(driver: Any, name: str) -> None:
+def _save_screenshot(driver: Any, name: str) -> None:
     """Save a screenshot of the whole page if $PICTURES is set."""
     if pictures := os.environ.get("PICTURES"):
         shot = driver.execute_cdp_cmd("Page.captureScreenshot", {"captureBeyondViewport": True})
         Path(pictures, f"{name}.png").write_bytes(base64.b64decode(shot["data"]))
 
 
-def _named(driver: Any) -> bool:
+def _has_accessible_names(driver: Any) -> bool:
     """Return whether every control has a name for screen readers, and the page has headings to navigate by."""
     nodes = driver.execute_cdp_cmd("Accessibility.getFullAXTree", {})["nodes"]
     elements = [(node.get("role", {}).get("value"), node.get("name", {}).get("value")) for node in nodes if not node.get("ignored")]
@@ -112,7 +112,7 @@ def _named(driver: Any) -> bool:
     return all(usable) and len(usable) > 3 and sum(role == "heading" for role, _ in elements) > 2
 
 
-def _plot(driver: Any) -> Any:
+def _find_plot(driver: Any) -> Any:
     """Scroll to the first plot, and return its canvas."""
     found = driver.execute_script(
         "const inner = (root) => { for (const each of root.querySelectorAll('*')) { if (each.matches('.bk-Canvas')) return each;"
@@ -122,14 +122,14 @@ def _plot(driver: Any) -> Any:
     return found
 
 
-def _zooms(driver: Any) -> bool:
+def _can_zoom(driver: Any) -> bool:
     """Return whether Ctrl with the mouse wheel over one plot, and the zoom button, both narrow the shared time axis."""
     from selenium.webdriver.common.action_chains import ActionChains
     from selenium.webdriver.common.actions.wheel_input import ScrollOrigin
     from selenium.webdriver.common.keys import Keys
 
     before = driver.execute_script(TIME_AXIS)
-    actions = ActionChains(driver).key_down(Keys.CONTROL).scroll_from_origin(ScrollOrigin.from_element(_plot(driver)), 0, -300)
+    actions = ActionChains(driver).key_down(Keys.CONTROL).scroll_from_origin(ScrollOrigin.from_element(_find_plot(driver)), 0, -300)
     actions.key_up(Keys.CONTROL).perform()
     time.sleep(0.5)
     between = driver.execute_script(TIME_AXIS)
@@ -139,11 +139,11 @@ def _zooms(driver: Any) -> bool:
     return bool(after[1] - after[0] < between[1] - between[0] < before[1] - before[0])
 
 
-def _hovers(driver: Any) -> bool:
+def _shows_tooltip(driver: Any) -> bool:
     """Return whether hovering over a phase shows a tooltip."""
     from selenium.webdriver.common.action_chains import ActionChains
 
-    plot = _plot(driver)
+    plot = _find_plot(driver)
     shown = (
         "const all = (root) => [...root.querySelectorAll('*')].flatMap(each => [each, ...(each.shadowRoot ? all(each.shadowRoot) : [])]);"
         "return all(document).some(each => each.matches('.bk-Tooltip') && each.shadowRoot.textContent.trim() !== '')"
@@ -156,27 +156,27 @@ def _hovers(driver: Any) -> bool:
     return False
 
 
-def made(count: int, width: int, scheme: str) -> dict[str, Any]:
+def check_generated_run(count: int, width: int, scheme: str) -> dict[str, Any]:
     """Test the page of a generated run with `count` operations and hostile names."""
     with tempfile.TemporaryDirectory() as store:
-        return look(stored(Path(store) / f"20260101T000000-{count}-abcdef", count), width, scheme)
+        return check_page(write_stored_run(Path(store) / f"20260101T000000-{count}-abcdef", count), width, scheme)
 
 
-def killed(width: int, scheme: str) -> dict[str, Any]:
+def check_killed_run(width: int, scheme: str) -> dict[str, Any]:
     """Test the page of a real run whose command is killed while a fault is active."""
     with tempfile.TemporaryDirectory() as store:
         run = subprocess.Popen([*COMMAND, "run", *RUN, "--store", store], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP)
         try:
-            _until(lambda: any('"partition"' in path.read_text() for path in Path(store).glob("2*/history.jsonl")))
+            _wait_until(lambda: any('"partition"' in path.read_text() for path in Path(store).glob("2*/history.jsonl")))
             time.sleep(2)
         finally:
             run.kill()
             run.wait()
         (folder,) = Path(store).glob("2*")
-        return look(folder, width, scheme)
+        return check_page(folder, width, scheme)
 
 
-def _until(true: Callable[[], bool]) -> None:
+def _wait_until(true: Callable[[], bool]) -> None:
     for _ in range(600):
         if true():
             return
@@ -184,24 +184,24 @@ def _until(true: Callable[[], bool]) -> None:
     raise TimeoutError("it did not happen within a minute")
 
 
-def browse(count: int) -> dict[str, Any]:
+def check_serve(count: int) -> dict[str, Any]:
     """Test `splitbrain serve` with `count` runs: search, filter, sort and compare them, and follow a real run to its end."""
     with tempfile.TemporaryDirectory() as store:
-        first = stored(Path(store) / "20260101T000000-x-000000", 400)
+        first = write_stored_run(Path(store) / "20260101T000000-x-000000", 400)
         subprocess.run([*COMMAND, "show", str(first), "--json"], stdout=subprocess.DEVNULL, cwd=TOP)
         for number in range(1, count):
             shutil.copytree(first, Path(store) / f"20260101T{number // 3600:02}{number // 60 % 60:02}{number % 60:02}-x-{number:06x}")
         live = subprocess.Popen([*COMMAND, "run", *RUN, "--store", store], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, cwd=TOP)
         server = subprocess.Popen([*COMMAND, "serve", "--port", "0", "--store", store], stdout=subprocess.PIPE, text=True, cwd=TOP)
         assert server.stdout is not None
-        driver = browser(1280, "light")
+        driver = start_browser(1280, "light")
         run_script = driver.execute_script
         try:
             url = server.stdout.readline().split()[0]
-            _until(lambda: any('"healthy"' in path.read_text() for path in Path(store).glob("2*-quorum_store-*/events.jsonl")))
+            _wait_until(lambda: any('"healthy"' in path.read_text() for path in Path(store).glob("2*-quorum_store-*/events.jsonl")))
             driver.get(url)
             drawn_ms = run_script("return performance.timing.loadEventEnd - performance.timing.navigationStart")
-            _picture(driver, "serve")
+            _save_screenshot(driver, "serve")
             found = {}
             for where, what in (("words", "running"), ("words", ""), ("verdict", "invalid"), ("verdict", "")):
                 run_script("const at = document.getElementById(arguments[0]); at.value = arguments[1]; at.dispatchEvent(new Event('input'));"
@@ -211,8 +211,8 @@ def browse(count: int) -> dict[str, Any]:
             first_row = run_script("return document.querySelector('tbody a').textContent")
             run_script("document.querySelectorAll('tbody input').forEach((box, at) => { if (at == 1 || at == 2) box.click() })")
             run_script("document.getElementById('both').click()")
-            _until(lambda: run_script("return document.querySelectorAll('section').length") == 2)
-            _picture(driver, "compare")
+            _wait_until(lambda: run_script("return document.querySelectorAll('section').length") == 2)
+            _save_screenshot(driver, "compare")
             (folder,) = Path(store).glob("2*-quorum_store-*")
             driver.get(f"{url}run/{folder.name}")
             phases: dict[str, None] = {}
@@ -222,7 +222,7 @@ def browse(count: int) -> dict[str, Any]:
                 )
                 if text and text.partition(",")[0] not in phases:
                     phases[text.partition(",")[0]] = None
-                    _picture(driver, f"live-{len(phases)}")
+                    _save_screenshot(driver, f"live-{len(phases)}")
                 if text in ("VALID", "INVALID", "UNKNOWN"):
                     break
                 time.sleep(0.1)
@@ -249,17 +249,17 @@ def browse(count: int) -> dict[str, Any]:
 
 def main() -> int:
     """Test the named runs' pages. Without names, test a small run in each style, a large run, a killed run, and a store of 200 runs."""
-    validation = Proof("pages")
+    validation = Validation("pages")
     folders = [Path(word).resolve() for word in sys.argv[1:] if not word.startswith("-")]
-    for name, (width, scheme) in LOOKS.items():
+    for name, (width, scheme) in STYLES.items():
         for folder in folders:
-            validation.run_case(f"{folder.name.split('-', 1)[1]}, {name}", partial(look, folder, width, scheme))
+            validation.run_case(f"{folder.name.split('-', 1)[1]}, {name}", partial(check_page, folder, width, scheme))
         if not folders:
-            validation.run_case(name, partial(made, 2_000, width, scheme))
+            validation.run_case(name, partial(check_generated_run, 2_000, width, scheme))
     if not folders:
-        validation.run_case("100,000 operations", partial(made, 100_000, 1280, "light"))
-        validation.run_case("a run that was killed", partial(killed, 1280, "light"))
-        validation.run_case("a store of 200 runs, and one that runs", partial(browse, 200))
+        validation.run_case("100,000 operations", partial(check_generated_run, 100_000, 1280, "light"))
+        validation.run_case("a run that was killed", partial(check_killed_run, 1280, "light"))
+        validation.run_case("a store of 200 runs, and one that runs", partial(check_serve, 200))
     return validation.finish()
 
 

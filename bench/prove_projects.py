@@ -37,11 +37,11 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from proof import TOP, Proof, splitbrain
-from prove_long_runs import below
+from validation import TOP, Validation, run_splitbrain
+from prove_long_runs import add_descendants
 
 READY_S = 120.0
-REFUSED = 254
+EXIT_REFUSED = 254
 
 
 class Project(NamedTuple):
@@ -71,7 +71,7 @@ class Project(NamedTuple):
         """Return each container's name, id, restart count, state and addresses."""
         ids = subprocess.run(["docker", "ps", "-aq", "--filter", f"label=com.docker.compose.project={self.name}"], capture_output=True)
         inspected = json.loads(subprocess.run(["docker", "inspect", *ids.stdout.decode().split()], capture_output=True, check=True).stdout)
-        return sorted(map(_container, inspected))
+        return sorted(map(_describe_container, inspected))
 
     def read_state(self) -> dict[str, Any]:
         """Return what must be the same before and after a run: the containers and all stored data."""
@@ -89,13 +89,13 @@ class Project(NamedTuple):
         while time.monotonic() < deadline:
             time.sleep(1)
             now = self.read_state()
-            if now == before and _answered(now) and splitbrain("look", "--compose", self.name)[0] == 0:
+            if now == before and _has_all_answers(now) and run_splitbrain("look", "--compose", self.name)[0] == 0:
                 break
             before = now
         return before
 
 
-def _container(inspected: dict[str, Any]) -> list[Any]:
+def _describe_container(inspected: dict[str, Any]) -> list[Any]:
     addresses = sorted(f"{name} {each['IPAddress']}" for name, each in inspected["NetworkSettings"]["Networks"].items())
     return [
         inspected["Name"],
@@ -107,15 +107,15 @@ def _container(inspected: dict[str, Any]) -> list[Any]:
     ]
 
 
-def _answered(state: dict[str, Any]) -> bool:
+def _has_all_answers(state: dict[str, Any]) -> bool:
     return all(text and not text.startswith("exit ") for text in state["data"].values())
 
 
-def test(project: Project) -> dict[str, Any]:
+def check_verdict(project: Project) -> dict[str, Any]:
     """Test the project with one command."""
     case, before = project.case, project.wait_until_settled()
     arguments = shlex.split(case["arguments"].format(project=project.name))
-    code, output, seconds = splitbrain("run", "--compose", project.name, *arguments, "--json", timeout_s=250)
+    code, output, seconds = run_splitbrain("run", "--compose", project.name, *arguments, "--json", timeout_s=250)
     after = project.read_state()
     results = json.loads(next((line for line in output.splitlines() if line.startswith("{")), "{}"))
     secret, counts = project.read_secret(), results.get("counts") or {}
@@ -123,83 +123,83 @@ def test(project: Project) -> dict[str, Any]:
     found = code == case["exit"] and set(case["finds"]) <= set(counts)
     found = found or (code == 1 and bool(counts) and set(counts) <= set(case.get("may_find", ())))
     return {
-        "passed": found and before == after and _answered(before) and not seen,
+        "passed": found and before == after and _has_all_answers(before) and not seen,
         "exit": code,
         "counts": counts,
         "command_to_verdict_s": round(seconds, 1),
         "as_it_was": before == after,
         "secret_seen": seen,
         **({} if results else {"said": output.strip()[-400:]}),
-        **({} if before == after else {"differs": _difference(before, after)}),
+        **({} if before == after else {"differs": _describe_difference(before, after)}),
     }
 
 
-def control(project: Project) -> dict[str, Any]:
+def check_control(project: Project) -> dict[str, Any]:
     """Test the project with the safe setting."""
     project.wait_until_settled()
-    with _meanwhile(*(partial(project.shell, command) for command in project.case["control"])):
-        return test(project._replace(case={**project.case, "exit": 0, "finds": []}))
+    with _temporarily(*(partial(project.shell, command) for command in project.case["control"])):
+        return check_verdict(project._replace(case={**project.case, "exit": 0, "finds": []}))
 
 
-def left(project: Project) -> dict[str, Any]:
+def check_cleanup(project: Project) -> dict[str, Any]:
     """Kill a run that has written data, and heal. Then make a run that keeps its data."""
     before, words = project.wait_until_settled(), ["run", "--compose", project.name, "--nemesis", "pause"]
     deadline = time.monotonic() + READY_S
     with subprocess.Popen([sys.executable, "-P", "-m", "splitbrain", *words, "--quiet"], cwd=TOP) as run:
         while project.read_state()["data"] == before["data"] and time.monotonic() < deadline:
             time.sleep(0.2)
-        for pid in below({run.pid}):
+        for pid in add_descendants({run.pid}):
             os.kill(pid, signal.SIGKILL)
     seen = {"left_by_kill": project.wait_until_settled() != before}
-    code, heal_output, _ = splitbrain("heal")
+    code, heal_output, _ = run_splitbrain("heal")
     seen["healed"] = code == 0 and project.wait_until_settled() == before
-    splitbrain(*words, "--time-limit", "5", "--keep-data")
-    splitbrain("heal")
+    run_splitbrain(*words, "--time-limit", "5", "--keep-data")
+    run_splitbrain("heal")
     seen["kept"] = project.wait_until_settled()["data"] != before["data"]
     return {"passed": all(seen.values()), **seen, "heal_said": heal_output.strip()[-400:]}
 
 
-def _difference(before: dict[str, Any], after: dict[str, Any]) -> str:
+def _describe_difference(before: dict[str, Any], after: dict[str, Any]) -> str:
     return "; ".join(f"{key}: {before[key]} became {after[key]}" for key in before if before[key] != after[key])[:600]
 
 
-def refuse(project: Project) -> dict[str, Any]:
+def check_refusals(project: Project) -> dict[str, Any]:
     """Try runs that must be refused."""
     case, messages, before = project.case, {}, project.wait_until_settled()
     if case.get("logins", True):
-        messages["wrong password"] = _refused(project, "-o password=env:WRONG")
-    messages["unknown system"] = _refused(project, "--service web")
+        messages["wrong password"] = _try_refused_run(project, "-o password=env:WRONG")
+    messages["unknown system"] = _try_refused_run(project, "--service web")
     for more in case.get("refused", ()):
-        with _meanwhile(partial(project.shell, more["before"]), partial(project.shell, more["after"])):
-            messages[more["what"]] = _refused(project, more.get("arguments", ""))
+        with _temporarily(partial(project.shell, more["before"]), partial(project.shell, more["after"])):
+            messages[more["what"]] = _try_refused_run(project, more.get("arguments", ""))
     kept = project.read_state()["data"] == before["data"]
     container = f"{project.name}_{case.get('silent', case['state'][0][0])}_1"
-    with _meanwhile(partial(_signal, container, signal.SIGSTOP), partial(_signal, container, signal.SIGCONT)):
-        messages["nothing answers"] = _refused(project, "")
+    with _temporarily(partial(_signal_container, container, signal.SIGSTOP), partial(_signal_container, container, signal.SIGCONT)):
+        messages["nothing answers"] = _try_refused_run(project, "")
     down = " ".join(f"{{project}}_{name}" for name in case["down"])
-    with _meanwhile(partial(project.shell, f"docker kill {down}"), partial(project.shell, f"docker start {down}")):
-        messages["broken already"] = _refused(project, "")
+    with _temporarily(partial(project.shell, f"docker kill {down}"), partial(project.shell, f"docker start {down}")):
+        messages["broken already"] = _try_refused_run(project, "")
     project.compose("stop", "-t", "1")
-    messages["not up"] = _refused(project, "")
+    messages["not up"] = _try_refused_run(project, "")
     return {"passed": kept and all(each.startswith("refused: ") for each in messages.values()), "as_it_was": kept, **messages}
 
 
-def _refused(project: Project, arguments: str) -> str:
+def _try_refused_run(project: Project, arguments: str) -> str:
     """Try a run that must be refused, and return its message. The message starts with "refused: " if the refusal was correct."""
     before = project.list_containers()
     words = ["run", "--compose", project.name, *shlex.split(arguments), "--time-limit", "5"]
     try:
-        code, output, seconds = splitbrain(*words, timeout_s=40, env={"WRONG": "guessed", "READS": "reads"})
+        code, output, seconds = run_splitbrain(*words, timeout_s=40, env={"WRONG": "guessed", "READS": "reads"})
     except subprocess.TimeoutExpired:
-        splitbrain("heal")
+        run_splitbrain("heal")
         return "WRONG: a run began"
     changed = "" if before == project.list_containers() else "changed the containers; "
-    right = code == REFUSED and not changed and "Traceback" not in output and len(output.splitlines()) <= 3
+    right = code == EXIT_REFUSED and not changed and "Traceback" not in output and len(output.splitlines()) <= 3
     return f"{'refused' if right else f'WRONG (exit {code}, {seconds:.0f} s)'}: {changed}{output.strip()[-600:]}"
 
 
 @contextmanager
-def _meanwhile(begin: Callable[[], None], end: Callable[[], None]) -> Iterator[None]:
+def _temporarily(begin: Callable[[], None], end: Callable[[], None]) -> Iterator[None]:
     begin()
     try:
         yield
@@ -207,20 +207,20 @@ def _meanwhile(begin: Callable[[], None], end: Callable[[], None]) -> Iterator[N
         end()
 
 
-def _signal(container: str, number: signal.Signals) -> None:
+def _signal_container(container: str, number: signal.Signals) -> None:
     """Send a signal to all processes of a container."""
     listed = subprocess.run(["docker", "top", container, "-eo", "pid"], capture_output=True, text=True, check=True)
     for pid in listed.stdout.split()[1:]:
         os.kill(int(pid), number)
 
 
-PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {"control": control, "tested": test, "left": left, "refused": refuse}
+PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {"control": check_control, "tested": check_verdict, "left": check_cleanup, "refused": check_refusals}
 
 
 def main() -> int:
     """Test the projects that the command line names, or all of them."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # so that the projects are taken down
-    validation, requested = Proof("projects"), [word for word in sys.argv[1:] if not word.startswith("-")]
+    validation, requested = Validation("projects"), [word for word in sys.argv[1:] if not word.startswith("-")]
     for path in sorted((TOP / "bench" / "projects").glob("*/case.toml")):
         folder = path.parent
         if not {folder.name} & set(requested) and set(requested) - PARTS.keys():

@@ -13,15 +13,15 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from proof import TOP, Proof, splitbrain
+from validation import TOP, Validation, run_splitbrain
 
-WITHIN_S = 0.05
+TOLERANCE_S = 0.05
 RUNS = 3
 LIMIT_S = 20
 SYSTEMS = {"local": "quorum_store --cluster local", "docker": "etcd --cluster docker"}
 KINDS = "partition,kill,pause,clock,restart"
 UNITS = {"ms": 0.001, "s": 1.0}
-WAITING = """
+CONDITIONAL_SCHEDULE = """
 [[line]]
 name = "stop"
 at = "2s..4s"
@@ -43,24 +43,24 @@ for = "500ms..1s"
 """
 
 
-def seconds(text: str) -> float:
+def parse_seconds(text: str) -> float:
     """Parse a duration in a recorded schedule, and return seconds."""
     unit = "ms" if text.endswith("ms") else "s"
     return float(text.removesuffix(unit)) * UNITS[unit]
 
 
-def recorded(store: Path) -> tuple[Path, list[dict[str, Any]]]:
+def read_last_run(store: Path) -> tuple[Path, list[dict[str, Any]]]:
     """Return the folder of a store's last run, and the lines of its recorded schedule."""
     folder = sorted(path for path in store.iterdir() if not path.is_symlink())[-1]
     return folder, tomllib.loads((folder / "schedule.toml").read_text()).get("line", [])
 
 
 def run(arguments: str, store: Path) -> tuple[int, str]:
-    code, output, _ = splitbrain(*arguments.split(), "--store", str(store), "--quiet", timeout_s=300)
+    code, output, _ = run_splitbrain(*arguments.split(), "--store", str(store), "--quiet", timeout_s=300)
     return code, output
 
 
-def differences(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[str]:
+def list_differences(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[str]:
     """Describe how the replay's faults differ from the original's, ignoring times. The list is empty if they are the same."""
     found = []
     if [line["fault"] for line in first] != [line["fault"] for line in again]:
@@ -72,32 +72,32 @@ def differences(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> lis
     return found
 
 
-def offsets(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[float]:
+def measure_deviations(first: list[dict[str, Any]], again: list[dict[str, Any]]) -> list[float]:
     """Return how many seconds each fault's start and end deviate from the record. Faults that last until the time limit have no end."""
     found = []
     for a, b in zip(first, again, strict=False):
-        found.append(abs(seconds(a["at"]) - seconds(b["at"])))
-        if "for" in a and "for" in b and seconds(a["at"]) + seconds(a["for"]) < LIMIT_S:
-            found.append(abs(seconds(a["at"]) + seconds(a["for"]) - seconds(b["at"]) - seconds(b["for"])))
+        found.append(abs(parse_seconds(a["at"]) - parse_seconds(b["at"])))
+        if "for" in a and "for" in b and parse_seconds(a["at"]) + parse_seconds(a["for"]) < LIMIT_S:
+            found.append(abs(parse_seconds(a["at"]) + parse_seconds(a["for"]) - parse_seconds(b["at"]) - parse_seconds(b["for"])))
     return found
 
 
-def twice(cluster: str, seed: int) -> dict[str, object]:
+def run_and_replay(cluster: str, seed: int) -> dict[str, object]:
     """Make a run and replay it, and return how they differ."""
     store = TOP / "store" / f"replay-{cluster}"
     store.mkdir(parents=True, exist_ok=True)
     script = store.parent / "replay-waiting.toml"
-    script.write_text(WAITING)
+    script.write_text(CONDITIONAL_SCHEDULE)
     faults = f"--schedule {script}" if seed % 3 == 0 else f"--nemesis {KINDS} --interval 5"
     code, output = run(f"run {SYSTEMS[cluster]} {faults} --seed {seed} --healthy 2 --time-limit {LIMIT_S}", store)
-    folder, first = recorded(store)
+    folder, first = read_last_run(store)
     code_again, _ = run(f"run {folder / 'plan.toml'} --schedule {folder / 'schedule.toml'}", store)
-    replayed, again = recorded(store)
+    replayed, again = read_last_run(store)
     if replayed == folder or not first:
         return {"passed": False, "said": output.strip()[-300:]}
-    found, deviations = differences(first, again), offsets(first, again)
+    found, deviations = list_differences(first, again), measure_deviations(first, again)
     return {
-        "passed": not found and max(deviations) <= WITHIN_S,
+        "passed": not found and max(deviations) <= TOLERANCE_S,
         "faults": len(first),
         "farthest_ms": round(max(deviations) * 1e3, 1),
         "mean_ms": round(sum(deviations) / len(deviations) * 1e3, 1),
@@ -108,11 +108,11 @@ def twice(cluster: str, seed: int) -> dict[str, object]:
 
 def main() -> int:
     """Run the seeds on each cluster."""
-    validation = Proof("replay")
+    validation = Validation("replay")
     runs = next((int(text) for text in sys.argv[1:] if text.isdigit()), RUNS)
     for cluster in [name for name in SYSTEMS if name in sys.argv[1:]] or list(SYSTEMS):
         for seed in range(1, runs + 1):
-            validation.run_case(f"{cluster}, seed {seed}", lambda c=cluster, s=seed: twice(c, s))
+            validation.run_case(f"{cluster}, seed {seed}", lambda c=cluster, s=seed: run_and_replay(c, s))
     return validation.finish()
 
 

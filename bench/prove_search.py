@@ -19,28 +19,28 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from proof import TOP, Proof, named, number, splitbrain
+from validation import TOP, Validation, select_cases, read_int_option, run_splitbrain
 
-from splitbrain.harness.search.book import Book, Tried
+from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.store.plan import Plan, write_plan
 
 SIDES = {"search": [], "random": ["--random"]}
-PLACE, TURN_S = TOP / "store" / "prove-search", 60
+SEARCH_STORE, TURN_S = TOP / "store" / "prove-search", 60
 QUORUMS = {"mode": "lww", "r": 2, "w": 2, "read_repair": "blocking"}
 
 
-def store(workload: str, options: dict[str, Any], **more: Any) -> Plan:
+def make_store_plan(workload: str, options: dict[str, Any], **more: Any) -> Plan:
     """Return the plan of a short run of quorum_store."""
     return Plan("quorum_store", workload=workload, target_options=options, **{"time_limit": 8.0, "rate": 60.0, **more})
 
 
 FINDINGS = {
-    "unsynced-majority": store("set", {**QUORUMS, "fsync": "never"}),
-    "wall-clock-stamps": store("register", {**QUORUMS, "r": 1, "w": 3, "stamps": "wall"}),
-    "compaction-order": store(
+    "unsynced-majority": make_store_plan("set", {**QUORUMS, "fsync": "never"}),
+    "wall-clock-stamps": make_store_plan("register", {**QUORUMS, "r": 1, "w": 3, "stamps": "wall"}),
+    "compaction-order": make_store_plan(
         "set", {"mode": "lww", "removable": True, "compaction": "0.2", "compaction_flaw": "order"}, nodes=1, concurrency="6"
     ),
-    "compacted-hints": store(
+    "compacted-hints": make_store_plan(
         "set",
         {
             "mode": "lww",
@@ -55,7 +55,7 @@ FINDINGS = {
         consistency="read-your-writes",
         concurrency="12",
     ),
-    "lease-by-clock": store("lock", {"mode": "paxos", "lease": 0.5, "lease_margin": 0.2}),
+    "lease-by-clock": make_store_plan("lock", {"mode": "paxos", "lease": 0.5, "lease_margin": 0.2}),
     "redis-every-second": Plan("redis", nodes=1, workload="set", target_options={"topology": "single"}, time_limit=8.0, rate=60.0),
     "redis-no-persistence": Plan(
         "redis", workload="set", target_options={"persistence": "none", "down_after": 20}, time_limit=8.0, rate=60.0
@@ -72,21 +72,21 @@ class Trial:
         self._read()
 
     def _read(self) -> None:
-        self.runs = Book(PLACE / self.name / f"search-{self.how}-{self.trial}" / "runs.jsonl").runs
+        self.runs = Corpus(SEARCH_STORE / self.name / f"search-{self.how}-{self.trial}" / "runs.jsonl").runs
         self.searched_s = max((run.at_s for run in self.runs), default=0.0)
         self.first = next((run for run in self.runs if self.shows_finding(run)), None)
 
-    def shows_finding(self, run: Tried) -> bool:
+    def shows_finding(self, run: SearchRun) -> bool:
         """Return whether a run has the finding's own anomaly. Others, such as a server crash, do not count."""
         return ("lost-write" if FINDINGS[self.name].workload == "set" else "nonlinearizable") in run.broken
 
     def advance(self, for_s: float) -> None:
         """Continue the search for `for_s` seconds. If it fails, keep the end of its output in `error`."""
         seed = list(FINDINGS).index(self.name) * 1_000_000 + self.trial * 10_000  # separate seeds for each finding
-        words = [f"{PLACE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(seed), *SIDES[self.how]]
-        words += ["--name", f"{self.how}-{self.trial}", "--store", str(PLACE / self.name), "--no-shrink"]
+        words = [f"{SEARCH_STORE / self.name}/plan.toml", "--for", f"{for_s:.0f}s", "--seed", str(seed), *SIDES[self.how]]
+        words += ["--name", f"{self.how}-{self.trial}", "--store", str(SEARCH_STORE / self.name), "--no-shrink"]
         words += [] if any(run.broken for run in self.runs) else ["--stop-on-anomaly"]
-        code, output, _ = splitbrain("search", *words, timeout_s=for_s + 900)
+        code, output, _ = run_splitbrain("search", *words, timeout_s=for_s + 900)
         self.error = "" if code in (0, 1) else " ".join(output.splitlines()[-3:])
         self._read()
 
@@ -95,8 +95,8 @@ class Side:
     """All trials of one side on one finding."""
 
     def __init__(self, name: str, how: str) -> None:
-        self.trials = [Trial(name, how, trial) for trial in range(1, number("trials", 10) + 1)]
-        self.cap_s, self.behaviours_s = number("cap", 600), number("behaviours", 1800)
+        self.trials = [Trial(name, how, trial) for trial in range(1, read_int_option("trials", 10) + 1)]
+        self.cap_s, self.behaviours_s = read_int_option("cap", 600), read_int_option("behaviours", 1800)
 
     def compute_remaining_s(self, trial: Trial) -> float:
         """Return how many more seconds a trial must run."""
@@ -143,11 +143,11 @@ def take_turns(sides: list[Side], until: float, lock: threading.Lock) -> None:
 
 def main() -> int:
     """Advance all trials, then store a row for each side of each finding."""
-    validation, jobs, until, lock = Proof("search"), number("jobs", 7), time.monotonic() + number("for", 10**9), threading.Lock()
-    for name in named(FINDINGS):
-        (PLACE / name).mkdir(parents=True, exist_ok=True)
-        write_plan(FINDINGS[name], PLACE / name / "plan.toml")
-    sides = {f"{name}, {how}": Side(name, how) for name in named(FINDINGS) for how in SIDES}
+    validation, jobs, until, lock = Validation("search"), read_int_option("jobs", 7), time.monotonic() + read_int_option("for", 10**9), threading.Lock()
+    for name in select_cases(FINDINGS):
+        (SEARCH_STORE / name).mkdir(parents=True, exist_ok=True)
+        write_plan(FINDINGS[name], SEARCH_STORE / name / "plan.toml")
+    sides = {f"{name}, {how}": Side(name, how) for name in select_cases(FINDINGS) for how in SIDES}
     with ThreadPoolExecutor(jobs) as pool:
         list(pool.map(partial(take_turns, list(sides.values()), until), [lock] * jobs))
     validation.again = True  # progress is kept in the trials' folders, so never reuse a stored row

@@ -12,20 +12,20 @@ import re
 import sys
 from typing import Any
 
-from proof import TOP, Proof
+from validation import TOP, Validation
 
-FIVE = "-c 'Nodes={a, b, c, d, e}'"
-OTHERS = {  # constants that differ from those in the specs' own tables
-    "QuorumRegister": (FIVE, "-c 'Nodes={n1, n2}' -c 'Readers={r}' --position 'R + W <= N'"),
-    "AtomicRegister": (FIVE, "-c 'Writers={1, 2, 3}' -c Clocks=3"),
-    "HintedHandoff": (f"{FIVE} -c W=3", "-c 'Nodes={x, y}'"),
-    "TombstoneGrace": (FIVE, "-c 'Nodes={a, b, c, d}' -c Grace=3"),
+FIVE_NODES = "-c 'Nodes={a, b, c, d, e}'"
+OTHER_CONSTANTS = {  # constants that differ from those in the specs' own tables
+    "QuorumRegister": (FIVE_NODES, "-c 'Nodes={n1, n2}' -c 'Readers={r}' --position 'R + W <= N'"),
+    "AtomicRegister": (FIVE_NODES, "-c 'Writers={1, 2, 3}' -c Clocks=3"),
+    "HintedHandoff": (f"{FIVE_NODES} -c W=3", "-c 'Nodes={x, y}'"),
+    "TombstoneGrace": (FIVE_NODES, "-c 'Nodes={a, b, c, d}' -c Grace=3"),
     "EventAppend": ("-c 'Writers={a, b, c}' -c Events=3",),
     "LeaseMargin": ("-c 'Clients={a, b, c}' -c Length=8 -c Skew=3 --position 'no margin'",),
 }
 
 
-def came(code: int, output: str) -> dict[str, Any]:
+def parse_replay(code: int, output: str) -> dict[str, Any]:
     """Return the anomalies that a replay reported, and how many counterexamples were impossible with the pattern."""
     return {
         "anomalies": sorted(set(re.findall(r"real nodes: invalid, ([\w-]+)", output))),
@@ -35,14 +35,14 @@ def came(code: int, output: str) -> dict[str, Any]:
 
 def main() -> int:
     """Check the named spec, or all of them."""
-    validation = Proof("specs")
-    wanted = next((name for name in sys.argv[1:] if name in OTHERS), "")
+    validation = Validation("specs")
+    wanted = next((name for name in sys.argv[1:] if name in OTHER_CONSTANTS), "")
     if not wanted:
         validation.run_command("spec check", "spec check", 0)
     store = TOP / "store" / "specs"
-    for name in [wanted] if wanted else OTHERS:
-        for constants in ("", *OTHERS[name]):
-            validation.run_command(f"{name} {constants}".strip(), f"spec replay {name} {constants} --store {store}", 0, came)
+    for name in [wanted] if wanted else OTHER_CONSTANTS:
+        for constants in ("", *OTHER_CONSTANTS[name]):
+            validation.run_command(f"{name} {constants}".strip(), f"spec replay {name} {constants} --store {store}", 0, parse_replay)
     return validation.finish()
 
 

@@ -22,12 +22,12 @@ from functools import partial
 from typing import Any
 
 import msgspec
-from proof import TOP, Proof, named, number
+from validation import TOP, Validation, select_cases, read_int_option
 from sweep_cluster import RunAll, with_cluster
 from sweep_systems import SYSTEMS, System
 
-from splitbrain.harness.errors import SplitbrainError
-from splitbrain.harness.setup import make_target, served
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.store.resolve import make_target, list_supported_workloads
 from splitbrain.harness.store.plan import Plan
 
 STORE = TOP / "store" / "sweep"
@@ -40,10 +40,10 @@ def make_plans(system: System, nodes: int) -> list[Plan]:
     """A plan for each workload and rate."""
     base = Plan(system.target, system.cluster, nodes, target_options=dict(system.options), store=str(STORE), op_timeout=10.0)
     plans = []
-    for offered in served(make_target(base).client_class()):
+    for offered in list_supported_workloads(make_target(base).client_class()):
         workload, _, option = offered.partition(" -w ")
         options = {option.partition("=")[0]: True} if option else {}
-        load = {"workload": workload, "workload_options": options, "healthy": 1.0, "time_limit": float(number("seconds", 2))}
+        load = {"workload": workload, "workload_options": options, "healthy": 1.0, "time_limit": float(read_int_option("seconds", 2))}
         if (ONLY is None or workload in ONLY) and (workload, nodes) != ("replicas", 1):  # which compares nodes
             plans += [msgspec.structs.replace(base, **load, rate=rate, seed=random.getrandbits(31)) for rate in RATES]
     return sorted(plans, key=lambda plan: plan.rate)
@@ -100,9 +100,9 @@ def sweep(system: System, nodes: int) -> dict[str, Any]:
 
 def main() -> int:
     """Exit code 0 if every run was valid."""
-    proof = Proof("sweep")
-    counts = [number("nodes", 1)] if any(word.startswith("--nodes=") for word in sys.argv) else [1, 3]
-    for name in named(SYSTEMS):
+    proof = Validation("sweep")
+    counts = [read_int_option("nodes", 1)] if any(word.startswith("--nodes=") for word in sys.argv) else [1, 3]
+    for name in select_cases(SYSTEMS):
         fewest = make_target(Plan(SYSTEMS[name].target)).min_nodes
         for nodes in sorted({max(count, fewest) for count in counts}):
             proof.run_case(f"{name} on {nodes}" + (f", only {','.join(ONLY)}" if ONLY else ""), partial(sweep, SYSTEMS[name], nodes))

@@ -16,7 +16,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from proof import named
+from validation import select_cases
 
 from testkit.twins.defaults import SILENT, try_broken, try_correct
 from testkit.twins.table import TWINS
@@ -27,7 +27,7 @@ VALID, NOT_VALID = "correct twin valid", "correct twin not valid"
 
 def main() -> int:
     total: Counter[str] = Counter()
-    for name in named(TWINS):
+    for name in select_cases(TWINS):
         outcomes: Counter[str] = Counter()
         remarks: dict[str, None] = {}
         for nodes, seed in product(NODES, SEEDS):

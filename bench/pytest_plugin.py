@@ -16,12 +16,12 @@ import sys
 import tempfile
 import time
 
-from proof import FIGURES, commit
+from validation import FIGURES, describe_commit
 
 PAIRS, LIMIT_MS = 60, 30.0
 
 
-def once(folder: str, *more: str) -> float:
+def time_pytest(folder: str, *more: str) -> float:
     """Run pytest once, and return the milliseconds it took."""
     start = time.perf_counter()
     result = subprocess.run([sys.executable, "-P", "-m", "pytest", "-q", *more], cwd=folder, capture_output=True, text=True)
@@ -34,11 +34,11 @@ def main() -> int:
     """Measure, print and store the cost. Return 1 if it is too high."""
     os.environ["PYTHONDONTWRITEBYTECODE"] = ""
     with tempfile.TemporaryDirectory() as folder:
-        once(folder)
-        pairs = [(once(folder), once(folder, "-p", "no:splitbrain")) for _ in range(PAIRS)]
+        time_pytest(folder)
+        pairs = [(time_pytest(folder), time_pytest(folder, "-p", "no:splitbrain")) for _ in range(PAIRS)]
     with_, without = (statistics.median(each) for each in zip(*pairs, strict=True))
     costs = statistics.median(a - b for a, b in pairs)
-    row = {"commit": commit(), "pairs": PAIRS, "with_ms": round(with_, 1), "without_ms": round(without, 1), "costs_ms": round(costs, 1)}
+    row = {"commit": describe_commit(), "pairs": PAIRS, "with_ms": round(with_, 1), "without_ms": round(without, 1), "costs_ms": round(costs, 1)}
     FIGURES.mkdir(exist_ok=True)
     with (FIGURES / "pytest_plugin.jsonl").open("a") as file:
         file.write(json.dumps(row) + "\n")

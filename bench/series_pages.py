@@ -14,27 +14,27 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from hunt import PUBLISHED, SEARCHES
-from proof import FIGURES, TOP
+from validation import FIGURES, TOP
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
 
-from splitbrain.harness.experiments.track import stored
-from splitbrain.harness.experiments.track_table import page
-from splitbrain.harness.judge.findings import findings_of
-from splitbrain.harness.words import counted
+from splitbrain.harness.experiments.track import read_track_results
+from splitbrain.harness.experiments.track_table import format_track_table
+from splitbrain.harness.check.findings import read_findings
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets import FINDINGS
 
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 Row = dict[str, Any]
 
 
-def rows(name: str) -> list[Row]:
+def read_newest_rows(name: str) -> list[Row]:
     """Return the newest row of each case in bench/figures/NAME.jsonl."""
     path = FIGURES / f"{name}.jsonl"
     return list({row["case"]: row for row in map(json.loads, path.read_text().splitlines() if path.is_file() else ())}.values())
 
 
-def table(columns: str, lines: Iterable[Sequence[object]]) -> Iterator[str]:
+def format_table(columns: str, lines: Iterable[Sequence[object]]) -> Iterator[str]:
     """Yield the lines of a Markdown table."""
     yield f"| {columns} |"
     yield "|---" * (columns.count("|") + 1) + "|"
@@ -43,27 +43,27 @@ def table(columns: str, lines: Iterable[Sequence[object]]) -> Iterator[str]:
 
 def track() -> Iterator[str]:
     """Return the table of known findings."""
-    findings = findings_of(FINDINGS)
-    return page(findings, stored(FIGURES / "track.jsonl", findings))
+    findings = read_findings(FINDINGS)
+    return format_track_table(findings, read_track_results(FIGURES / "track.jsonl", findings))
 
 
 def published() -> Iterator[str]:
     """Return the table of published findings that are not in the track record."""
     lines = []
     for name, (about, source, line) in PUBLISHED.items():
-        if matching := [row for row in rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
+        if matching := [row for row in read_newest_rows("hunt") if (row.get("published"), row.get("line")) == (name, line)]:
             verdicts = [", ".join(row["broken"]) or ("valid" if row["valid"] is True else "unknown") for row in matching]
             outcomes = "; ".join(f"{verdict}: {verdicts.count(verdict)}" for verdict in sorted(set(verdicts)))
-            tried = f"{counted(len(matching), 'run')}, {sum(row['seconds'] for row in matching) / 60:.0f} min"
+            tried = f"{format_count(len(matching), 'run')}, {sum(row['seconds'] for row in matching) / 60:.0f} min"
             lines.append((about, source, tried, outcomes, f"`splitbrain run {line}`"))
         else:
             lines.append((about, source, "not yet", "-", f"`splitbrain run {line}`"))
-    return table("finding | source | tried | verdicts | command", lines)
+    return format_table("finding | source | tried | verdicts | command", lines)
 
 
 def searches() -> Iterator[str]:
     """Return the table of searches under safe settings."""
-    newest = {row["search"]: row for row in rows("hunt") if row.get("line") == SEARCHES.get(row.get("search", ""), "")}
+    newest = {row["search"]: row for row in read_newest_rows("hunt") if row.get("line") == SEARCHES.get(row.get("search", ""), "")}
     lines = (
         (
             f"`splitbrain search {row['line']}`",
@@ -74,7 +74,7 @@ def searches() -> Iterator[str]:
         )
         for row in newest.values()
     )
-    return table("search | time | runs | behaviours | anomalies", lines) if newest else iter(["None has run yet."])
+    return format_table("search | time | runs | behaviours | anomalies", lines) if newest else iter(["None has run yet."])
 
 
 def _median(side: Row) -> tuple[float, bool]:
@@ -84,7 +84,7 @@ def _median(side: Row) -> tuple[float, bool]:
     return least, least == statistics.median(math.inf if first_s is None else first_s for first_s, _ in trials)
 
 
-def _speed(ours: tuple[float, bool], baseline: tuple[float, bool]) -> str:
+def _format_speedup(ours: tuple[float, bool], baseline: tuple[float, bool]) -> str:
     """Return how many times as fast the search was as random faults, given the `_median` of each."""
     bound = {(True, True): "", (True, False): "over ", (False, True): "under "}.get((ours[1], baseline[1]))
     return "-" if bound is None else f"{bound}{baseline[0] / ours[0]:.1f}"
@@ -92,7 +92,7 @@ def _speed(ours: tuple[float, bool], baseline: tuple[float, bool]) -> str:
 
 def comparison() -> Iterator[str]:
     """Yield the table that compares the search with random faults, and a summary."""
-    sides = {row["case"]: row for row in rows("search") if row["passed"]}
+    sides = {row["case"]: row for row in read_newest_rows("search") if row["passed"]}
     lines, speeds, behaviour_ratios = [], [], []
     for name in SEARCHED:
         if len(both := [sides[case] for how in SIDES if (case := f"{name}, {how}") in sides]) < len(SIDES):
@@ -104,11 +104,11 @@ def comparison() -> Iterator[str]:
         behaviour_ratios += [counts[0] / counts[1]] if counts else []
         firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
         shown = [f"{side['invalid']} of {side['runs']}" for side in both]
-        lines.append((name, *firsts, _speed(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
+        lines.append((name, *firsts, _format_speedup(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
     if not speeds or not behaviour_ratios:
         yield "Too few trials yet."
         return
-    yield from table("finding | first anomaly: search | random | times as fast | runs with it: search | random | behaviours", lines)
+    yield from format_table("finding | first anomaly: search | random | times as fast | runs with it: search | random | behaviours", lines)
     yield ""
     yield (
         f"On the {len(speeds)} of {len(lines)} findings for which it has a median, the search was at least "
@@ -128,10 +128,10 @@ def shrunk() -> Iterator[str]:
             f"{row['replayed']} of {row['replays']}",
             row["took"],
         )
-        for row in rows("shrink")
+        for row in read_newest_rows("shrink")
         if "after" in row
     )
-    return table("case | before | after | shows in | replayed | took", lines)
+    return format_table("case | before | after | shows in | replayed | took", lines)
 
 
 def write_series() -> None:

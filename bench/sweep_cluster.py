@@ -20,14 +20,14 @@ from typing import Any
 
 import uvloop
 
-from splitbrain.harness.cluster import Cluster, ClusterSpec
-from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError
-from splitbrain.harness.readiness import await_ready
-from splitbrain.harness.run.conduct import _Conductor
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
+from splitbrain.harness.core.readiness import await_ready
+from splitbrain.harness.run.orchestrator import _Orchestrator
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.store.runs import new_run
-from splitbrain.harness.target import Access, Node, Target
+from splitbrain.harness.store.runs import create_run_folder
+from splitbrain.harness.core.protocols.target import Access, Node, Target
 
 TOGETHER = 10  # runs at a time
 APART_S = 0.5  # between their starts: each begins by creating its tables or streams
@@ -100,7 +100,7 @@ async def _run_all(cluster: Cluster, plans: Sequence[Plan]) -> list[Path]:
             setup = set_up(plan)
             setup.target.settle_s = 0.0  # no fault to recover from; the final reads still wait for the replicas
             await room.acquire()
-            folders.append(new_run(Path(plan.store), plan, secrets.token_hex(3)))
+            folders.append(create_run_folder(Path(plan.store), plan, secrets.token_hex(3)))
             runs.create_task(_run(cluster, setup, folders[-1])).add_done_callback(lambda _: room.release())
             await asyncio.sleep(APART_S)
     return folders
@@ -108,7 +108,7 @@ async def _run_all(cluster: Cluster, plans: Sequence[Plan]) -> list[Path]:
 
 async def _run(cluster: Cluster, setup: Setup, folder: Path) -> None:
     shared = setup._replace(cluster=lambda spec: _Shared(cluster, spec))
-    conductor = _Conductor(shared, folder, folder.name.rpartition("-")[2], quiet=True)
+    conductor = _Orchestrator(shared, folder, folder.name.rpartition("-")[2], quiet=True)
     try:
         await conductor._run_phases()
     except Exception as error:  # the other runs go on; this one has no verdict, which fails the case

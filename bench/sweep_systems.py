@@ -14,10 +14,10 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.clusters.node_versions import other_site
+from splitbrain.harness.clusters.node_versions import site_for_version
 from splitbrain.harness.clusters.recipes import cache_root
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.target import Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target
 
 DEBIAN_13 = "debian:trixie-slim"
 MYSQL = """set -e
@@ -78,7 +78,7 @@ def install(package: str) -> Path:
 
 def start_as_usual(programs: Path, target: Target, node: Node, site: Site) -> Service:
     """The target's own service, with the programs of another folder."""
-    service = type(target).service(target, node, other_site(site, lambda name: str(programs / name), site.file))
+    service = type(target).service(target, node, site_for_version(site, lambda name: str(programs / name), site.file))
     argv = list(service.argv)
     for debian in ("/usr/lib/postgresql/*/bin", "/usr/lib/rabbitmq/bin"):
         argv = [word.replace(debian, str(programs)) for word in argv]

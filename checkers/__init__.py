@@ -1,6 +1,6 @@
 """The checkers: pure functions from a history to a verdict, with no I/O, clock or cluster.
 
-Every start of `splitbrain check` reads each checker's description (`MODELS` and `RUNS`, see harness/checker.py) from the module that
+Every start of `splitbrain check` reads each checker's description (`MODELS` and `RUNS`, see harness/check/protocol.py) from the module that
 pyproject.toml names for it. To keep that fast, most checkers are packages: `__init__` holds the description, and the code is imported only
 when it is needed.
 """
@@ -12,7 +12,7 @@ from importlib import import_module
 from typing import Any
 
 
-def late(package: str, rest: str = "", **files: str) -> Callable[[str], Any]:
+def lazy_getattr(package: str, rest: str = "", **files: str) -> Callable[[str], Any]:
     """Return a module-level `__getattr__` that imports a checker package's modules on first use.
 
     `files` maps each exported name to the module that defines it. `rest`, if given, is the module that defines all other names.

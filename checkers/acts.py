@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import NEVER, ident, show
-from splitbrain.harness.errors import HistoryError
+from splitbrain.checkers.transactions.txns import NEVER, to_hashable, format_value
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import has_named_key, keyed_by_tuples, refuse_missing_keys
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, INFO, OK, Op
+from splitbrain.harness.history.keys import has_named_key, is_keyed_by_tuples, check_all_have_keys
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 
-ASKING = frozenset({"read", "read-init", "generate", "dequeue", "drain", "inc"})  # operations that request a value
+QUERY_FUNCTIONS = frozenset({"read", "read-init", "generate", "dequeue", "drain", "inc"})  # operations that request a value
 
 
 class Act(NamedTuple):
@@ -58,34 +58,34 @@ class Act(NamedTuple):
         return f" on {self.node}" if self.node else ""
 
 
-@remembered
+@cached_parser
 def acts_by_key(history: History) -> dict[Hashable, list[Act]]:
     """Return the operations of each key in order of invocation, in O(n). A history without keys has the single key None.
 
     Keys come from values of the form {"key": k, "value": v}. Jepsen's independent keys, [k, v], are recognised if every operation that
     requests a value is invoked with [k, null].
     """
-    tuples = keyed_by_tuples(history.ops, ASKING)
+    tuples = is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS)
     objects: dict[Hashable, list[Act]] = {}
     for call in history.calls():
-        key, asked = _keyed(call.invoke, tuples)
-        given = _keyed(call.completion, tuples)[1] if call.completion is not None and call.outcome == OK else None
-        objects.setdefault(key, []).append(_act(call, asked, given))
+        key, asked = _split_key(call.invoke, tuples)
+        given = _split_key(call.completion, tuples)[1] if call.completion is not None and call.outcome == OK else None
+        objects.setdefault(key, []).append(_make_act(call, asked, given))
     if not tuples:
-        refuse_missing_keys(history, objects)
+        check_all_have_keys(history, objects)
     return objects
 
 
-@remembered
-def acts(history: History) -> list[Act]:
+@cached_parser
+def list_acts(history: History) -> list[Act]:
     """Return all operations in order of invocation, with their values unchanged. For histories of a single object."""
     return [
-        _act(call, call.invoke.value, call.completion.value if call.completion is not None and call.outcome == OK else None)
+        _make_act(call, call.invoke.value, call.completion.value if call.completion is not None and call.outcome == OK else None)
         for call in history.calls()
     ]
 
 
-def _act(call: Call, asked: Any, given: Any) -> Act:
+def _make_act(call: Call, asked: Any, given: Any) -> Act:
     invoke, done = call
     outcome = INFO if done is None else done.type
     known = done is not None and outcome in (OK, FAIL)
@@ -104,35 +104,35 @@ def _act(call: Call, asked: Any, given: Any) -> Act:
     )
 
 
-def _keyed(op: Op, tuples: bool) -> tuple[Hashable, Any]:
+def _split_key(op: Op, tuples: bool) -> tuple[Hashable, Any]:
     value = op.value
     if has_named_key(value):
-        return ident(value["key"]), value.get("value")
+        return to_hashable(value["key"]), value.get("value")
     if not tuples or (value is None and op.type == OK):  # a completion may omit the invocation's value
         return None, value
     if not isinstance(value, list) or len(value) != 2:
         raise HistoryError(f"op {op.index}: {str(value)[:60]!r} is not [key, value]", way_out="every op of a keyed history needs its key")
-    return ident(value[0]), value[1]
+    return to_hashable(value[0]), value[1]
 
 
-def strange(act: Act, what: str) -> HistoryError:
+def make_unsupported_op_error(act: Act, what: str) -> HistoryError:
     """Return the error to raise for an operation that the checker does not support."""
     at = act.ret if act.ok else act.call
     return HistoryError(f"op {at}: {what}", way_out="fix or remove that op, or select another model with --as")
 
 
-def whole(act: Act, value: Any) -> int:
+def require_int(act: Act, value: Any) -> int:
     """Return the value if it is an integer; otherwise raise a HistoryError that names the operation."""
     if type(value) is not int:
-        raise strange(act, f"{act.f} has {str(value)[:60]!r} instead of a whole number")
+        raise make_unsupported_op_error(act, f"{act.f} has {str(value)[:60]!r} instead of a whole number")
     return value
 
 
-def of_key(history: History, plain_key: Any) -> list[Act]:
+def get_acts_of_key(history: History, plain_key: Any) -> list[Act]:
     """Return the operations on an anomaly's key, for verifying a witness."""
-    return acts_by_key(history).get(None if plain_key is None else ident(plain_key), [])
+    return acts_by_key(history).get(None if plain_key is None else to_hashable(plain_key), [])
 
 
-def in_key(key: Hashable) -> str:
+def format_key_prefix(key: Hashable) -> str:
     """Return the prefix "KEY: " for a message, or "" if the history has no keys."""
-    return "" if key is None else f"{show(key)}: "
+    return "" if key is None else f"{format_value(key)}: "

@@ -15,79 +15,79 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.checker import Otherwise
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.history.columns import NULL, TYPES, Columns
+from splitbrain.harness.check.protocol import Otherwise
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.history.arrays.columns import NULL, TYPES, Columns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair
-from splitbrain.harness.history.session_columns import SessionColumns, session_columns
-from splitbrain.harness.judge.conventions import as_option
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
+from splitbrain.harness.check.assumptions import format_option
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.txn_columns import TxnColumns
+    from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 
-NIL = ("value", "unknown")
+NIL_CHOICES = ("value", "unknown")
 NIL_HELP = "what a read of null means: value (it found null), or unknown (its result was not recorded, as Knossos assumes)"
-BLOCK = 4096  # ops processed at a time
+BLOCK_OPS = 4096  # ops processed at a time
 NEVER_WRITTEN = -(1 << 62)  # stands for null in an integer column when null is not the initial value
 READS = frozenset({"read", "get"})
-_UNKNOWN = Otherwise({"nil": "unknown"}, "assumes that a read of null found null; if its result was not recorded: -o nil=unknown")
+_NIL_UNKNOWN_HINT = Otherwise({"nil": "unknown"}, "assumes that a read of null found null; if its result was not recorded: -o nil=unknown")
 
 
-_PAIRS = Otherwise({"keyed": "tuple"}, "assumes a single register; if every value is [key, value]: -o keyed=tuple")
+_KEYED_HINT = Otherwise({"keyed": "tuple"}, "assumes a single register; if every value is [key, value]: -o keyed=tuple")
 
 
-def refuse_nil(nil: Any) -> None:
+def validate_nil(nil: Any) -> None:
     """Raise UsageError if the option `nil` has an invalid value."""
-    if nil not in NIL:
+    if nil not in NIL_CHOICES:
         raise UsageError(f"nil is {nil!r}", way_out="value: it found null; unknown: its result was not recorded")
 
 
-def of_registers(history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register") -> Iterator[Otherwise]:
+def suggest_register_assumptions(history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register") -> Iterator[Otherwise]:
     """Yield other assumptions that might explain the anomalies: another initial value, unrecorded reads, or keyed values."""
     found = Counter(
         value
-        for _, value in _found_first(history, verdict.anomalies, initial, nil if what == "a register" else "value")
-        if value != _json(initial)
+        for _, value in _find_initial_candidates(history, verdict.anomalies, initial, nil if what == "a register" else "value")
+        if value != _to_json(initial)
     )
     for text, _ in found.most_common(1):
         value = msgspec.json.decode(text)
-        hint = f"assumes that {what} starts as {_json(initial)}; if it starts as {text}: {as_option('initial', value)}"
+        hint = f"assumes that {what} starts as {_to_json(initial)}; if it starts as {text}: {format_option('initial', value)}"
         yield Otherwise({"initial": value}, hint)
     if nil == "value" and any(_reads_null(history, anomaly) for anomaly in verdict.anomalies):
-        yield _UNKNOWN
+        yield _NIL_UNKNOWN_HINT
     if what == "a register" and any(anomaly.key is None and _has_pairs(history, anomaly) for anomaly in verdict.anomalies):
-        yield _PAIRS
+        yield _KEYED_HINT
 
 
-def _quoted(history: History, anomaly: Anomaly) -> list[Op]:
+def _get_quoted_ops(history: History, anomaly: Anomaly) -> list[Op]:
     return [history.ops[index : index + 1][0] for index in anomaly.ops if 0 <= index < len(history)]
 
 
-def of_several(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
+def suggest_initial_values(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
     """Yield other initial values that might explain the anomalies of an object with several registers."""
-    found = {str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _found_first(history, verdict.anomalies)}
+    found = {str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _find_initial_candidates(history, verdict.anomalies)}
     if found:
         start = {**(initial or {}), **found}
-        hint = f"assumes that every register starts as null; if they start as {_json(start)}: {as_option('initial', start)}"
+        hint = f"assumes that every register starts as null; if they start as {_to_json(start)}: {format_option('initial', start)}"
         yield Otherwise({"initial": start}, hint)
 
 
-def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value") -> list[tuple[str, str]]:
+def _find_initial_candidates(history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value") -> list[tuple[str, str]]:
     """Return the (key, value) pairs, as JSON, that a quoted read saw before any write of that value began.
 
     These are the candidates for the real initial value. Return none if they are outnumbered by earlier reads that saw the assumed initial
     value. The history is scanned only up to the last of these quoted reads.
     """
     if history.txns is not None and (initial is None or type(initial) is int):
-        return _found_first_by_columns(history.txns, anomalies, initial)
+        return _find_candidates_in_txn_columns(history.txns, anomalies, initial)
     first_reads: dict[tuple[str, str], int] = {}  # (key, value) -> index of the first quoted completion that read it
     for anomaly in anomalies:
-        for op in _quoted(history, anomaly):
-            for f, key, value in _micro(op, anomaly.key) if op.type == OK else ():
+        for op in _get_quoted_ops(history, anomaly):
+            for f, key, value in _iter_micro_ops(op, anomaly.key) if op.type == OK else ():
                 if f == "r":
                     first_reads[key, value] = min(op.index, first_reads.get((key, value), op.index))
     columns = history.columns
@@ -97,40 +97,40 @@ def _found_first(history: History, anomalies: Sequence[Anomaly], initial: Any = 
         and not columns.result.any()
         and (initial is None or type(initial) is int)
     ):
-        return _not_written(columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil)
+        return _find_candidates_in_columns(columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil)
     at, last = 0, max(first_reads.values(), default=-1)
     keyed = any(anomaly.key is not None for anomaly in anomalies)
     written, confirmed = set[str](), 0
-    known = None if nil == "unknown" and initial is None else _json(initial)
+    known = None if nil == "unknown" and initial is None else _to_json(initial)
     if history.by_sessions:
-        for pair, op in _writes_of(history, first_reads.copy(), keyed):
+        for pair, op in _find_writes(history, first_reads.copy(), keyed):
             if pair in first_reads and (op.index < first_reads[pair] or op.process != history.ops[first_reads[pair]].process):
                 del first_reads[pair]  # another session's write may have come first, wherever it is in the file
-        if first_reads and (sessions := session_columns(history)) is not None:
-            return list(first_reads) if known is None or _confirmed(sessions, initial, last) <= len(first_reads) else []
+        if first_reads and (sessions := get_session_columns(history)) is not None:
+            return list(first_reads) if known is None or _count_initial_reads(sessions, initial, last) <= len(first_reads) else []
     while at <= last and first_reads:
-        for op in history.ops[at : min(at + BLOCK, last)]:
+        for op in history.ops[at : min(at + BLOCK_OPS, last)]:
             if op.is_client and op.type in (INVOKE, OK):
-                for f, key, value in _micro(op, _key_of(op.value, keyed)):
+                for f, key, value in _iter_micro_ops(op, _key_of(op.value, keyed)):
                     if f == "w" and op.type == INVOKE:
                         written.add(key)
                         if first_reads.get((key, value), -1) > op.index:
                             del first_reads[key, value]
                     elif f == "r" and op.type == OK:
                         confirmed += value == known and key not in written
-        at += BLOCK
+        at += BLOCK_OPS
     return list(first_reads) if confirmed <= len(first_reads) else []
 
 
-def _writes_of(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
+def _find_writes(history: History, pairs: Collection[tuple[str, str]], keyed: bool) -> Iterator[tuple[tuple[str, str], Op]]:
     """Yield ((key, value), invocation) for each invocation that writes one of these pairs."""
-    sessions = session_columns(history)
+    sessions = get_session_columns(history)
     for op in history.ops if sessions is None else sessions.find_writers([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
         if op.is_client and op.type == INVOKE:
-            yield from (((key, value), op) for f, key, value in _micro(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs)
+            yield from (((key, value), op) for f, key, value in _iter_micro_ops(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs)
 
 
-def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
+def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> int:
     """Count the reads before index `last` that saw the assumed initial value of a key before any write of that key began."""
     import numpy as np
 
@@ -145,7 +145,7 @@ def _confirmed(sessions: SessionColumns, initial: Any, last: int) -> int:
     return sum(txn < begun.get(read, last) for read, txn in zip(key[reads].tolist(), owner[reads].tolist(), strict=True))
 
 
-def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str) -> list[tuple[str, str]]:
+def _find_candidates_in_columns(columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str) -> list[tuple[str, str]]:
     """Do what `_find_initial_candidates` does, for the columns of a large register history.
 
     `asked` maps each (key, value) to the row of the first quoted completion that read it.
@@ -169,7 +169,7 @@ def _not_written(columns: Columns, asked: Mapping[tuple[str, str], int], initial
     return candidates if confirmed <= len(candidates) else []
 
 
-def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], initial: int | None) -> list[tuple[str, str]]:
+def _find_candidates_in_txn_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], initial: int | None) -> list[tuple[str, str]]:
     """Do what `_find_initial_candidates` does, for the columns of a large history of register transactions."""
     import numpy as np
 
@@ -199,7 +199,7 @@ def _found_first_by_columns(columns: TxnColumns, anomalies: Sequence[Anomaly], i
     known = columns.done[owner[reads[value[reads] == (NULL if initial is None else initial)]]]
     of_known = key[reads[value[reads] == (NULL if initial is None else initial)]]
     confirmed = int(((known < begun[of_known]) & (known < last)).sum())
-    candidates = [(_json(columns.key_name(one)), _json(columns.element(held))) for one, held in first_reads]
+    candidates = [(_to_json(columns.key_name(one)), _to_json(columns.element(held))) for one, held in first_reads]
     return candidates if confirmed <= len(candidates) else []
 
 
@@ -210,28 +210,28 @@ def _key_of(value: Any, keyed: bool) -> Any:
     return value[0] if keyed and is_pair(value) else None
 
 
-def _micro(op: Op, key: Any) -> Iterator[tuple[str, str, str]]:
+def _iter_micro_ops(op: Op, key: Any) -> Iterator[tuple[str, str, str]]:
     """Yield ("r" or "w", key as JSON, value as JSON) for a register operation, or for each micro-op of a transaction."""
     if (
         isinstance(op.value, list)
         and op.value
         and all(isinstance(mop, list) and len(mop) == 3 and mop[0] in ("r", "w") for mop in op.value)
     ):
-        yield from ((f, _json(at), _json(value)) for f, at, value in op.value)
+        yield from ((f, _to_json(at), _to_json(value)) for f, at, value in op.value)
         return
-    value = _of(op.value, key)
+    value = _strip_key(op.value, key)
     if op.f == "cas" and is_pair(value):
-        yield "r", _json(key), _json(value[0])
-        yield "w", _json(key), _json(value[1])
+        yield "r", _to_json(key), _to_json(value[0])
+        yield "w", _to_json(key), _to_json(value[1])
     elif op.f in READS or op.f in ("write", "put"):
-        yield "r" if op.f in READS else "w", _json(key), _json(value)
+        yield "r" if op.f in READS else "w", _to_json(key), _to_json(value)
 
 
-def _json(value: Any) -> str:
+def _to_json(value: Any) -> str:
     return msgspec.json.encode(value).decode()
 
 
-def _of(value: Any, key: Any) -> Any:
+def _strip_key(value: Any, key: Any) -> Any:
     """Return an operation's value without its key."""
     if has_named_key(value):
         return value.get("value")
@@ -239,14 +239,14 @@ def _of(value: Any, key: Any) -> Any:
 
 
 def _reads_null(history: History, anomaly: Anomaly) -> bool:
-    return any(op.type == OK and op.f in READS and _of(op.value, anomaly.key) is None for op in _quoted(history, anomaly))
+    return any(op.type == OK and op.f in READS and _strip_key(op.value, anomaly.key) is None for op in _get_quoted_ops(history, anomaly))
 
 
 def _has_pairs(history: History, anomaly: Anomaly) -> bool:
-    return all(is_pair(op.value) for op in _quoted(history, anomaly) if op.f != "txn")
+    return all(is_pair(op.value) for op in _get_quoted_ops(history, anomaly) if op.f != "txn")
 
 
-def without_nil(ops: Sequence[Op]) -> list[Op]:
+def fail_nil_reads(ops: Sequence[Op]) -> list[Op]:
     """Return the operations with every read of null marked as failed, because its result is unknown."""
     keys: dict[Any, Any] = {}
     kept = []
@@ -254,25 +254,25 @@ def without_nil(ops: Sequence[Op]) -> list[Op]:
         if op.is_client and op.f in READS:
             if op.type == INVOKE:
                 keys[op.process] = op.value
-            elif op.type == OK and _nothing(op.value, keys.get(op.process)):
+            elif op.type == OK and _is_nil_read(op.value, keys.get(op.process)):
                 op = msgspec.structs.replace(op, type=FAIL)
         kept.append(op)
     return kept
 
 
-@remembered
-def noted(history: History, nil: str) -> History:
+@cached_parser
+def apply_nil_option(history: History, nil: str) -> History:
     """Return the history as interpreted under the option `nil`."""
-    return history if nil == "value" else History(without_nil(history.ops), history.header)
+    return history if nil == "value" else History(fail_nil_reads(history.ops), history.header)
 
 
-def _nothing(response: Any, request: Any) -> bool:
+def _is_nil_read(response: Any, request: Any) -> bool:
     """Return whether a read returned null. With Jepsen's tuples that is [key, null], the same as the request."""
     value = response.get("value") if has_named_key(response) else response
     return value is None or (is_pair(value) and value[1] is None and value == request)
 
 
-def columns_without_nil(columns: Columns) -> Columns:
+def fail_nil_reads_in_columns(columns: Columns) -> Columns:
     """Return the columns with every read of null marked as failed."""
     import numpy as np
 
@@ -281,7 +281,7 @@ def columns_without_nil(columns: Columns) -> Columns:
     return columns._replace(kind=np.where(nothing, TYPES.index(FAIL), columns.kind).astype(np.int8))
 
 
-def columns_starting_as(columns: Columns, initial: int) -> Columns:
+def remap_initial_value(columns: Columns, initial: int) -> Columns:
     """Return the columns with `initial` replaced by null and null by an ordinary value, for code that assumes a null start."""
     import numpy as np
 

@@ -28,16 +28,16 @@ from typing import Any, ClassVar
 from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.checkers.exercised import NEVER, Gap, find_workload_gaps
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.conditions import Declared, read_declared
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.commands import COMMAND, commands_in, without_success
-from splitbrain.harness.judge.failovers import find_failovers
-from splitbrain.harness.judge.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.planes.damaged_files import damaged_in
-from splitbrain.harness.verdict import Verdict
-from splitbrain.harness.words import times
+from splitbrain.harness.check.operator_commands import COMMAND, list_commands, explain_untested_commands
+from splitbrain.harness.check.failovers import find_failovers
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.clusters.backends.damaged_files import damaged_in
+from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.util.formatting import format_times
 
 RUNS = frozenset({"load", "directed"})
 
@@ -63,12 +63,12 @@ class Coverage:
         if not context.is_run:
             return Verdict(True)
         intervals = fault_intervals(history)
-        faults = {kind: _kind_facts(kind, asked, intervals) for kind, asked in sorted(context.faults.items())}
+        faults = {kind: _summarize_fault_kind(kind, asked, intervals) for kind, asked in sorted(context.faults.items())}
         idle = [event for event in context.events if event.get("event") == "idle-line"]
         for event in idle:
             if (kind_facts := faults.get(str(event.get("fault")))) and not kind_facts["why"]:
                 kind_facts["why"] = str(event.get("says"))
-        facts: dict[str, Any] = {"cluster": _where(context), "faults": faults, "power": _power(intervals, history, context)}
+        facts: dict[str, Any] = {"cluster": _describe_cluster(context), "faults": faults, "power": _measure_strength(intervals, history, context)}
         if damaged := damaged_in(call.completion for call in history.calls(nemesis=True)):
             facts["damaged"] = damaged
         if left_out := [each for event in context.events if event.get("event") == "left-out" for each in event["containers"]]:
@@ -78,16 +78,16 @@ class Coverage:
                 facts["apart"] = event["nodes"]
             if event.get("event") == "backends":  # faults can select backends too
                 facts["apart"] = {node: why for node, why in facts.get("apart", {}).items() if node not in event["nodes"]}
-        if moved := _moved(context):
+        if moved := _find_primary_move(context):
             facts["primary_moved"] = moved
         if idle:
             facts["idle_lines"] = [str(event.get("says")) for event in idle]
-        if commands := commands_in(intervals):
+        if commands := list_commands(intervals):
             facts["commands"] = commands
-        declared = read_declared(context.events)
-        reasons = [*_cut_short(context), *_faults_missing(faults, context, declared), *without_success(commands, idle)]
+        declared = read_declared_conditions(context.events)
+        reasons = [*_explain_incomplete_run(context), *_explain_untested_faults(faults, context, declared), *explain_untested_commands(commands, idle)]
         too_few = list(find_missing_ops(history, context, declared, intervals))
-        gaps = [*too_few, *_gaps(declared, intervals, history, context)]
+        gaps = [*too_few, *_find_gaps(declared, intervals, history, context)]
         # Too few successes also leave conditions unmet, so they alone are given as the reason.
         decisive = [gap for gap in too_few if gap.essential] or [gap for gap in gaps if gap.essential]
         reasons += [gap.text for gap in decisive]
@@ -100,7 +100,7 @@ class Coverage:
         return Verdict(True, reason="; ".join(notes), facts=facts)
 
 
-def _kind_facts(kind: str, request: dict[str, Any], intervals: Sequence[FaultInterval]) -> dict[str, Any]:
+def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequence[FaultInterval]) -> dict[str, Any]:
     of_kind = [interval for interval in intervals if interval.kind == kind]
     failure_reasons = Counter(interval.why for interval in of_kind if not interval.in_place and interval.why)
     evidences = [interval.evidence for interval in of_kind if interval.in_place]
@@ -119,28 +119,28 @@ def _kind_facts(kind: str, request: dict[str, Any], intervals: Sequence[FaultInt
     }
 
 
-def _where(context: CheckContext) -> str:
+def _describe_cluster(context: CheckContext) -> str:
     """Return the cluster's description of itself."""
     found = next((event for event in context.events if event.get("event") == "cluster"), {})
     return f"{found['cluster']}: {found['says']}" if "says" in found else str(found.get("cluster", ""))
 
 
-def _moved(context: CheckContext) -> dict[str, Any]:
+def _find_primary_move(context: CheckContext) -> dict[str, Any]:
     """Return an attached system's primaries before and after the run, or {} if they are the same or the system is not attached."""
     attached = any(event.get("event") == "cluster" and event.get("mode") == "attached" for event in context.events)
     seen = [event["primaries"] for event in context.events if event.get("event") == "primary-changed"]
     return {"before": seen[0], "now": seen[-1]} if attached and seen and seen[0] != seen[-1] else {}
 
 
-def _killed(context: CheckContext) -> str:
+def _find_killed_phase(context: CheckContext) -> str:
     """Return the phase in which the run was killed, or "" if it finished."""
     begun = [str(event["phase"]) for event in context.events if event.get("event") == "phase"]
     return "" if not begun or "end" in begun else begun[-1]
 
 
-def _cut_short(context: CheckContext) -> Iterable[str]:
+def _explain_incomplete_run(context: CheckContext) -> Iterable[str]:
     """Yield the reasons why the run or its record is incomplete."""
-    if phase := _killed(context):
+    if phase := _find_killed_phase(context):
         yield f"the run was ended from outside, in its phase `{phase}`"
     for event in context.events:
         if event.get("event") == "lost":
@@ -149,7 +149,7 @@ def _cut_short(context: CheckContext) -> Iterable[str]:
             yield f"{event.get('says')}, and its content is unknown"
 
 
-def _faults_missing(faults: dict[str, dict[str, Any]], context: CheckContext, declared: Declared | None) -> Iterable[str]:
+def _explain_untested_faults(faults: dict[str, dict[str, Any]], context: CheckContext, declared: DeclaredConditions | None) -> Iterable[str]:
     """Yield a reason for each requested fault that the run did not test."""
     nodes = next((event["nodes"] for event in context.events if event.get("event") == "nodes"), ())
     for kind, facts in faults.items():
@@ -159,29 +159,29 @@ def _faults_missing(faults: dict[str, dict[str, Any]], context: CheckContext, de
             if context.require_faults:
                 yield f"{kind} cannot be made here ({facts['why']}), but --require-faults demands it"
             continue
-        if facts["in_place"] and _killed(context):
+        if facts["in_place"] and _find_killed_phase(context):
             continue  # exercise is measured only when a fault is healed
         if not facts["exercised"] and not facts["drawn"]:
             why = f" ({facts['why']})" if facts["why"] else ""
-            asked, in_place, exercised = (times(facts[name]) for name in ("asked", "in_place", "exercised"))
+            asked, in_place, exercised = (format_times(facts[name]) for name in ("asked", "in_place", "exercised"))
             hint = ""
             if kind == "partition" and len(nodes) == 1:
                 instead = "--nemesis clients cuts its clients off" if declared is None or declared.sockets else "leave it out of --nemesis"
                 hint = f" (one node has no peers: {instead})"
             yield f"{kind} was tried {asked}, in place {in_place}, exercised {exercised}{why}: the run did not test {kind}{hint}"
-    if faults and not _killed(context) and not any(facts["exercised"] for facts in faults.values()):
+    if faults and not _find_killed_phase(context) and not any(facts["exercised"] for facts in faults.values()):
         yield f"none of the requested faults ({', '.join(faults)}) was in place and exercised"
 
 
-def _gaps(declared: Declared | None, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> list[Gap]:
+def _find_gaps(declared: DeclaredConditions | None, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> list[Gap]:
     """Return the conditions of the workload and the faults that the run did not meet."""
-    if _killed(context) or (declared is None and not context.requires):  # the run is incomplete, or follows a script
+    if _find_killed_phase(context) or (declared is None and not context.requires):  # the run is incomplete, or follows a script
         return []
     declared = declared or assume_declared(context)
     return [*find_workload_gaps(declared.workload, history, context), *find_fault_gaps(declared, intervals, history, context)]
 
 
-def _power(intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> dict[str, Any]:
+def _measure_strength(intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> dict[str, Any]:
     """Measure the test's strength: successful operations per node during each kind of fault, contended keys, changes of primary."""
     import numpy as np
 
@@ -196,12 +196,12 @@ def _power(intervals: Sequence[FaultInterval], history: History, context: CheckC
             during[kind] = {name or "?": count for name, count in counts.items()}
     return {
         "ok_per_node_during": during,
-        "contended_keys": _contended(history),
+        "contended_keys": _count_contended_keys(history),
         "primary_changes": len(find_failovers(context.events, intervals)),
     }
 
 
-def _contended(history: History) -> int:
+def _count_contended_keys(history: History) -> int:
     """Count the keys on which two processes had pending operations at the same time, at least one of them not a read."""
     outline = history.outline
     if history.lines is not None and history.txns is None:  # a set's run has no keys, so each f counts as one
@@ -216,7 +216,7 @@ def _contended(history: History) -> int:
             open_ops.pop(process, None)
             continue
         op = next(invocations)
-        keys, writes = _keys(op)
+        keys, writes = _get_accessed_keys(op)
         for key in keys:
             if key not in contended and any(other == key and (writes or wrote) for other, wrote in open_ops.values()):
                 contended.add(key)
@@ -224,7 +224,7 @@ def _contended(history: History) -> int:
     return len(contended)
 
 
-def _keys(op: Op) -> tuple[list[str], bool]:
+def _get_accessed_keys(op: Op) -> tuple[list[str], bool]:
     """Return the keys that an operation touches, and whether it writes."""
     if isinstance(op.value, dict) and "key" in op.value:
         return [str(op.value["key"])], op.f != "read"

@@ -9,25 +9,25 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.exercised import MORE_LOAD, NEVER, Gap, has_fixed_load, nodes_without_final
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.checker_spec import Require
-from splitbrain.harness.conditions import Declared
+from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, Gap, has_fixed_load, nodes_without_final
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.checker_spec import Require
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.intervals import FaultInterval
-from splitbrain.harness.op import INVOKE, OK
+from splitbrain.harness.check.intervals import FaultInterval
+from splitbrain.harness.core.op import INVOKE, OK
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.outline import Mask
+    from splitbrain.harness.history.arrays.outline import Mask
 
-MOSTLY_FAILED = 10  # from this many attempts per success, the message quotes the last error
+MOSTLY_FAILED_RATIO = 10  # from this many attempts per success, the message quotes the last error
 
 
 def find_missing_ops(
-    history: History, context: CheckContext, declared: Declared | None, intervals: Sequence[FaultInterval]
+    history: History, context: CheckContext, declared: DeclaredConditions | None, intervals: Sequence[FaultInterval]
 ) -> Iterator[Gap]:
     """Yield a gap for each unmet requirement. `declared` is None for a run by an earlier release, whose rules then apply."""
-    parts = _divide(history, context, declared, intervals) if context.requires else []
+    parts = _split_run(history, context, declared, intervals) if context.requires else []
     for require in context.requires:
         if require.where != "final":
             yield from (gap for part in parts if (gap := _find_shortage(history, require, has_fixed_load(context), *part)))
@@ -45,12 +45,12 @@ def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:
     return during
 
 
-def _divide(
-    history: History, context: CheckContext, declared: Declared | None, intervals: Sequence[FaultInterval]
+def _split_run(
+    history: History, context: CheckContext, declared: DeclaredConditions | None, intervals: Sequence[FaultInterval]
 ) -> list[tuple[Mask, str, str]]:
     """Split the run into the parts that each need successful operations. Return (mask of lines, description, hint) for each."""
     if declared is not None and (not context.faults or has_fixed_load(context)):
-        return [(history.outline.process >= 0, "", MORE_LOAD)]
+        return [(history.outline.process >= 0, "", MORE_LOAD_HINT)]
     inside = mask_during(history, [(phase.start, phase.end - 1) for phase in context.phases if phase.name == "fault"])
     in_phase = (inside, " in the fault phase", "a longer --time-limit or a higher --rate gives more")
     sockets = declared.sockets if declared is not None else history.header.get("target") != "maelstrom"
@@ -69,7 +69,7 @@ def _find_shortage(history: History, require: Require, fixed_load: bool, part: M
     if count >= require.min_ok:
         return None
     tried = int((lines & outline.of_clients(INVOKE)).sum())
-    if tried >= MOSTLY_FAILED * max(count, 1) and (last := _last_error(history, lines)):
+    if tried >= MOSTLY_FAILED_RATIO * max(count, 1) and (last := _last_error(history, lines)):
         if "timeout" in last.lower() and not fixed_load:  # more load would make it worse
             hint = "a longer --op-timeout helps if the system is only slow"
         elif not count:

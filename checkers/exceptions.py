@@ -10,15 +10,15 @@ from __future__ import annotations
 import re
 from typing import Any, ClassVar
 
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import INFO, Op
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.op import INFO, Op
+from splitbrain.harness.core.verdict import Verdict
 
 RUNS = frozenset({"load", "directed"})
 
-SHOWN = 20
-_WORDS = re.compile(r"^\W*([\w.$-]+(?:\s[\w.$-]+){0,3})")
+MAX_CLASSES = 20
+_LEADING_WORDS = re.compile(r"^\W*([\w.$-]+(?:\s[\w.$-]+){0,3})")
 
 
 class Exceptions:
@@ -32,29 +32,29 @@ class Exceptions:
         example: dict[str, Op] = {}
         for op in history.ops if history.lines is None else history.where(history.outline.of_clients(INFO)):
             if op.type == INFO and op.is_client:
-                name = class_of(op.error)
+                name = classify_error(op.error)
                 counts[name] = counts.get(name, 0) + 1
                 example.setdefault(name, op)
-        ranked = sorted(counts, key=lambda name: (-counts[name], name))[:SHOWN]
-        classes = [{"class": name, "count": counts[name], "example": example[name].index, "error": _text(example[name])} for name in ranked]
+        ranked = sorted(counts, key=lambda name: (-counts[name], name))[:MAX_CLASSES]
+        classes = [{"class": name, "count": counts[name], "example": example[name].index, "error": _format_error(example[name])} for name in ranked]
         facts = {"info": sum(counts.values()), "classes": classes}
         return Verdict(True, facts=facts) if history.operations else Verdict("unknown", reason="the history has no client op", facts=facts)
 
 
-def _text(op: Op) -> str:
+def _format_error(op: Op) -> str:
     return str(op.error)[:200]
 
 
-def class_of(error: Any) -> str:
+def classify_error(error: Any) -> str:
     """Return an error's class: the part of a string before the first colon, the first entry of a list, or a map's class or type."""
     if error is None:
         return "no error was recorded"
     if isinstance(error, list):
-        return class_of(error[0]) if error else "an empty error"
+        return classify_error(error[0]) if error else "an empty error"
     if isinstance(error, dict):
         named = next((error[name] for name in ("class", "type", "via", "name", "code", "error", "cause") if error.get(name)), None)
-        return class_of(named) if named is not None else f"a map of {', '.join(sorted(map(str, error)))}"
+        return classify_error(named) if named is not None else f"a map of {', '.join(sorted(map(str, error)))}"
     text = str(error).strip()
     before = text.lstrip(":").split(":", 1)[0].strip()
-    found = _WORDS.match(before or text)
+    found = _LEADING_WORDS.match(before or text)
     return found.group(1) if found else text[:60] or "an empty error"

@@ -10,18 +10,18 @@ from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any, NamedTuple
 
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.util.formatting import format_count
 
-ENOUGH = 5  # a condition that was met less often is mentioned
+MIN_OCCURRENCES = 5  # a condition that was met less often is mentioned
 SAMPLE_LINES = 2000  # if the workload declares no conditions, operation names are taken from this many invocations
 NEVER = 1 << 62
-MORE_LOAD = "a higher --rate or a longer --time-limit gives more"
-MORE_CLIENTS = "use more clients: --concurrency 2n"
-SPELLED = {"r": "read", "w": "write"}
+MORE_LOAD_HINT = "a higher --rate or a longer --time-limit gives more"
+MORE_CLIENTS_HINT = "use more clients: --concurrency 2n"
+FULL_NAMES = {"r": "read", "w": "write"}
 MICRO_OPS = ("r", "w", "append", "send", "poll")
 
 
@@ -50,18 +50,18 @@ def find_workload_gaps(conditions: Sequence[WorkloadCondition] | None, history: 
             continue
         if isinstance(condition, Overlap):
             ops = _select(history, condition.first, condition.second or condition.first, NEVER)
-            count, text, too_few_clients = _count(find_overlaps(ops, condition)), _describe_overlap(condition), threads == 1
+            count, text, too_few_clients = _count_capped(find_overlaps(ops, condition)), _describe_overlap(condition), threads == 1
         else:
             across = len(context.nodes) > 1
             ops = _select(history, condition.writes, condition.reads, final_start(context) if condition.under_load else NEVER)
-            count, text = _count(find_reads_after_writes(ops, condition, across)), _describe_read(condition, across)
+            count, text = _count_capped(find_reads_after_writes(ops, condition, across)), _describe_read(condition, across)
             too_few_clients = 0 < threads < len(context.nodes)
-        hint = condition.hint or (MORE_CLIENTS if too_few_clients else MORE_LOAD)
+        hint = condition.hint or (MORE_CLIENTS_HINT if too_few_clients else MORE_LOAD_HINT)
         if not count:
             # With a load that the user has fixed, bad luck is only reported; too few clients rule the condition out.
             yield describe_gap(f"no {text}", hint, condition.essential and (too_few_clients or not has_fixed_load(context)))
-        elif count < ENOUGH and isinstance(condition, Overlap):
-            yield describe_gap(f"only {counted(count, 'operation')} overlapped a conflicting one", hint)
+        elif count < MIN_OCCURRENCES and isinstance(condition, Overlap):
+            yield describe_gap(f"only {format_count(count, 'operation')} overlapped a conflicting one", hint)
 
 
 def has_fixed_load(context: CheckContext) -> bool:
@@ -91,7 +91,7 @@ def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
     pending: dict[int | str, dict[tuple[Any, int], int]] = {}
     for op in ops:
         if op.type == INVOKE:
-            slots = {(key, side) for key, name in _accesses(op, condition.keys) for side in (0, 1) if name in sides[side]}
+            slots = {(key, side) for key, name in _list_accesses(op, condition.keys) for side in (0, 1) if name in sides[side]}
             pending[op.process] = {(key, side): ended.get((key, 1 - side), 0) for key, side in slots}
             for slot in slots:
                 begun[slot] = begun.get(slot, 0) + 1
@@ -115,7 +115,7 @@ def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across
     pending: dict[int | str, tuple[bool, list[Any]]] = {}  # process -> whether it follows a write, and the keys that it writes
     for op in ops:
         if op.type == INVOKE:
-            accesses = _accesses(op, condition.keys)
+            accesses = _list_accesses(op, condition.keys)
             earlier = [written[key] for key, name in accesses if name in condition.reads and key in written]
             follows = any(not across_nodes or nodes != {op.node} for nodes in earlier)
             pending[op.process] = follows, [key for key, name in accesses if name in condition.writes]
@@ -128,7 +128,7 @@ def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across
                 yield op
 
 
-def _accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
+def _list_accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
     """Return (key, name) for an invocation, or for each micro-op of a transaction. Without `fields`, every key is None."""
     value = op.value
     if isinstance(value, list) and value and all(isinstance(part, list) and part and part[0] in MICRO_OPS for part in value):
@@ -142,7 +142,7 @@ def _collect_names(invocations: Iterable[Op]) -> set[str]:
     """Return the names of the operations; for a transaction, the names of its micro-ops."""
     found = set()
     for op in invocations:
-        names = {name for _, name in _accesses(op, ())}
+        names = {name for _, name in _list_accesses(op, ())}
         found |= names - {op.f} or names
     return found
 
@@ -160,19 +160,19 @@ def _select(history: History, first: Sequence[str], second: Sequence[str], befor
     return history.where(masks[0] | masks[1]) if all(mask.any() for mask in masks) else ()
 
 
-def _count(found: Iterator[Op]) -> int:
-    return sum(1 for _ in islice(found, 2 * ENOUGH))
+def _count_capped(found: Iterator[Op]) -> int:
+    return sum(1 for _ in islice(found, 2 * MIN_OCCURRENCES))
 
 
-def _join(names: Sequence[str]) -> str:
-    return " or ".join(dict.fromkeys(SPELLED.get(name, name) for name in names))
+def _join_names(names: Sequence[str]) -> str:
+    return " or ".join(dict.fromkeys(FULL_NAMES.get(name, name) for name in names))
 
 
 def _describe_overlap(condition: Overlap) -> str:
-    other = f"any {_join(condition.second)}" if condition.second else "another"
-    return f"{_join(condition.first)} overlapped {other}{' on the same key' if condition.keys else ''}"
+    other = f"any {_join_names(condition.second)}" if condition.second else "another"
+    return f"{_join_names(condition.first)} overlapped {other}{' on the same key' if condition.keys else ''}"
 
 
 def _describe_read(condition: ReadAfterWrite, across_nodes: bool) -> str:
     when = " under load" if condition.under_load else ""
-    return f"{_join(condition.reads)}{when} followed a successful {_join(condition.writes)}{' on another node' if across_nodes else ''}"
+    return f"{_join_names(condition.reads)}{when} followed a successful {_join_names(condition.writes)}{' on another node' if across_nodes else ''}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Protocol, TypeVar
 
-from splitbrain.checkers.models import table
+from splitbrain.checkers.models import load_model_table
 from splitbrain.harness.history.history import History
 
 PAUSE_NS = 5_000_000_000  # Maelstrom waits 10 s before its final reads
@@ -31,7 +31,7 @@ R = TypeVar("R", bound=Read)
 
 def is_eventual(expected: str) -> bool:
     """Return whether the promised model is eventual consistency, under any of its names."""
-    return table().names.get(expected.lower()) == "eventual-consistency"
+    return load_model_table().names.get(expected.lower()) == "eventual-consistency"
 
 
 def find_final_reads(history: History, reads: Sequence[R], writes: Iterable[int], expected: str) -> list[R]:

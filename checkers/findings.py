@@ -13,11 +13,11 @@ from functools import cache
 from typing import Any
 
 from splitbrain.checkers.final_reads import is_eventual
-from splitbrain.checkers.models import model_named, ruled_out, table, weakest
+from splitbrain.checkers.models import model_named, ruled_out, load_model_table, weakest
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-SHOWN = 8
+MAX_REPORTED = 8
 # Both stale reads and lost data cause these, and their checkers do not tell which. Eventual consistency allows only the former.
 STALE_OR_LOST = frozenset({"wrong-total", "negative-value", "nonmonotonic-value", "duplicate-value", "causal-reverse", "causal-read"})
 
@@ -49,7 +49,7 @@ class Findings:
         if breaks:
             self.broken.add(type_)
         shown = self._reported.setdefault((type_, breaks), [])
-        if len(shown) < SHOWN:
+        if len(shown) < MAX_REPORTED:
             anomaly = tell()
             anomaly.rules_out, anomaly.allowed = list(rules_out), not breaks
             shown.append(anomaly)
@@ -63,7 +63,7 @@ class Findings:
         order = sorted(self.counts, key=lambda type_: (type_ not in self.broken, self.severity.index(type_)))
         anomalies = [anomaly for type_ in order for anomaly in self._get_reported(type_)]
         counts = {type_: self.counts[type_] for type_ in order}
-        violated = weakest(model for model, implied in table().implies.items() if implied & self._models) if self._models else []
+        violated = weakest(model for model, implied in load_model_table().implies.items() if implied & self._models) if self._models else []
         if self.broken:
             broken = [type_ for type_ in order if type_ in self.broken]
             return Verdict(False, anomalies=anomalies, counts=counts, not_models=violated, facts=facts, broken=broken)
@@ -79,27 +79,27 @@ class Findings:
 
     def _get_reported(self, type_: str) -> list[Anomaly]:
         """Return the anomalies of a type that are reported, violations first."""
-        return [*self._reported.get((type_, True), ()), *self._reported.get((type_, False), ())][:SHOWN]
+        return [*self._reported.get((type_, True), ()), *self._reported.get((type_, False), ())][:MAX_REPORTED]
 
     def _implies_any(self, models: Sequence[str]) -> bool:
         """Return whether the expected model implies one of these. If no model is expected, the strictest is assumed."""
         if not self.expected:
             return True
         if self._implied is None:
-            implies = table().implies
+            implies = load_model_table().implies
             self._implied = implies[model_named(self.expected)] | implies[model_named(self.expected, transactions=False)]
             if "linearizable" in self._implied:  # ops on several parts of one linearizable object are transactions in real time
                 self._implied |= implies["strict-serializable"]
         return not self._implied.isdisjoint(models)
 
 
-def unordered(history: History) -> Verdict | None:
+def unknown_without_real_time(history: History) -> Verdict | None:
     """Return the verdict `unknown` if the history has no real-time order, else None. For checkers that need real time."""
     reason = "only the order within each session is known, so real time proves nothing"
     return Verdict("unknown", reason=reason) if history.by_sessions else None
 
 
 @cache
-def broken_by(*types: str) -> tuple[str, ...]:
+def find_models_ruled_out(*types: str) -> tuple[str, ...]:
     """Return the weakest models that these transaction anomalies rule out."""
     return tuple(weakest(ruled_out(types)))

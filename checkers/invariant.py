@@ -21,11 +21,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts
-from splitbrain.checkers.findings import Findings, unordered
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.acts import Act, list_acts
+from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 
 
 class Invariant:
@@ -52,9 +52,9 @@ class Invariant:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict on the anomalies that `broken` yields."""
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        found = acts(history)
+        found = list_acts(history)
         findings = Findings(context.expected, list(self.anomalies))
         for anomaly in self.broken(found, context):
             findings.add(anomaly.type, self.anomalies[anomaly.type], lambda anomaly=anomaly: anomaly)  # type: ignore[misc]

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
 
-from splitbrain.checkers.staleness_figures import Behind
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.staleness_stats import ReadStaleness
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.losses import Shown, gaps, moments
-from splitbrain.harness.verdict import AtEnd
+from splitbrain.harness.check.losses import ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.core.verdict import AtEnd
 
 
-def latest_writes(
-    behind: Sequence[Behind], written: Mapping[Hashable, tuple[int, int]], history: History, context: CheckContext
+def check_latest_writes(
+    behind: Sequence[ReadStaleness], written: Mapping[Hashable, tuple[int, int]], history: History, context: CheckContext
 ) -> list[AtEnd]:
     """Return which latest writes survived, for a run with final reads. Keys that not all responding nodes returned are left out.
 
@@ -25,7 +25,7 @@ def latest_writes(
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
     if start is None:
         return []
-    last: dict[Hashable, dict[str, Behind]] = {}
+    last: dict[Hashable, dict[str, ReadStaleness]] = {}
     for measured in sorted(behind, key=lambda measured: measured.read.call):
         invoked = history.ops[measured.read.call]
         if invoked.time >= start and invoked.node is not None:
@@ -40,9 +40,9 @@ def latest_writes(
     late = [measured for measured in behind if measured.versions[0] and measured.read.call not in final]
     found.late, found.late_reads, found.reads = len({measured.key for measured in late}), len(late), len(behind)
     found.late_s = max((round(measured.nanoseconds[0] / 1e9, 6) for measured in late), default=None)
-    reads: dict[Hashable, list[Shown]] = {key: [] for key in lost_keys}
+    reads: dict[Hashable, list[ReadResult]] = {key: [] for key in lost_keys}
     for measured in behind if lost_keys else ():
         if measured.key in lost_keys:
-            reads[measured.key].append(Shown(measured.read.call, int(measured.read.ret), () if measured.versions[0] else (measured.key,)))
-    found.lost = moments((gap for key in sorted(lost_keys, key=str) for gap in gaps({key: written[key]}, reads[key])), history)
+            reads[measured.key].append(ReadResult(measured.read.call, int(measured.read.ret), () if measured.versions[0] else (measured.key,)))
+    found.lost = group_into_losses((gap for key in sorted(lost_keys, key=str) for gap in find_gaps({key: written[key]}, reads[key])), history)
     return [found] if found.acknowledged else []

@@ -14,16 +14,16 @@ from functools import partial
 from typing import ClassVar
 
 from splitbrain.checkers.findings import Findings
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 MATCH = "log-pattern"
-DEFAULT = r"(?i)\bpanic(ked|:)|\bassert(ion)? (failed|failure)|\bSIGSEGV\b|segmentation fault|fatal error:|AddressSanitizer"
+DEFAULT_PATTERN = r"(?i)\bpanic(ked|:)|\bassert(ion)? (failed|failure)|\bSIGSEGV\b|segmentation fault|fatal error:|AddressSanitizer"
 
 
-def matches(lines: Iterable[str], pattern: str) -> Iterator[tuple[int, str]]:
+def find_matching_lines(lines: Iterable[str], pattern: str) -> Iterator[tuple[int, str]]:
     """Yield (line number, text) for each line that matches. Lines are numbered from 1."""
     compiled = re.compile(pattern)
     return ((number, line) for number, line in enumerate(lines, 1) if compiled.search(line))
@@ -38,7 +38,7 @@ class LogFilePattern:
         "file": "the files to search: a name or a glob, such as *.log (default: all)",
     }
 
-    def __init__(self, pattern: str = DEFAULT, file: str = "*") -> None:
+    def __init__(self, pattern: str = DEFAULT_PATTERN, file: str = "*") -> None:
         try:
             re.compile(pattern)
         except (re.error, TypeError) as error:
@@ -55,7 +55,7 @@ class LogFilePattern:
                     continue
                 facts["files"] += 1
                 facts["lines"] += len(lines)
-                for number, text in matches(lines, self.pattern):
+                for number, text in find_matching_lines(lines, self.pattern):
                     findings.add(MATCH, (), partial(self._build_anomaly, node, name, number, text))
         name_clause = "" if self.file == "*" else f" whose name is {self.file}"
         return findings.verdict(facts, "" if facts["files"] else f"there are no logs of nodes{name_clause}")

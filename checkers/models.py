@@ -14,12 +14,12 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
-TABLE = Path(__file__).parent / "data" / "models.tsv"
+TABLE_PATH = Path(__file__).parent / "data" / "models.tsv"
 
 
-class Table(NamedTuple):
+class ModelTable(NamedTuple):
     """The transitive and reflexive closure of the relations.
 
     implies   model -> itself and all models that it implies (weaker or equal)
@@ -35,13 +35,13 @@ class Table(NamedTuple):
 
 
 @cache
-def table() -> Table:
+def load_model_table() -> ModelTable:
     """Read the table once."""
     models: dict[str, list[str]] = {}
     anomalies: dict[str, list[str]] = {}
     direct: dict[str, frozenset[str]] = {}
     names: dict[str, str] = {}
-    for line in TABLE.read_text().splitlines():
+    for line in TABLE_PATH.read_text().splitlines():
         kind, *fields = line.split("\t")
         if kind == "model":
             name, others, implied, prohibited = fields
@@ -51,10 +51,10 @@ def table() -> Table:
             anomalies[fields[0]] = fields[1].split()
     for named in frozenset().union(*direct.values()) - anomalies.keys():
         anomalies[named] = []
-    return Table(_closed(models), _closed(anomalies), direct, names)
+    return ModelTable(_transitive_closure(models), _transitive_closure(anomalies), direct, names)
 
 
-def _closed(edges: Mapping[str, Iterable[str]]) -> dict[str, frozenset[str]]:
+def _transitive_closure(edges: Mapping[str, Iterable[str]]) -> dict[str, frozenset[str]]:
     """Return the reflexive and transitive closure of a graph."""
 
     def reach(start: str) -> frozenset[str]:
@@ -73,7 +73,7 @@ def model_named(name: str, *, transactions: bool = True) -> str:
     """Return a model's canonical name, or raise UsageError if it is unknown. For transactions, `causal` means causal-cerone."""
     if transactions and name == "causal":
         return "causal-cerone"
-    known = table().names
+    known = load_model_table().names
     lowered = {other.lower(): model for other, model in known.items()}
     if name.lower() not in lowered:
         raise UsageError(f"there is no consistency model {name!r}", way_out=f"choose one of: {', '.join(sorted(set(known.values())))}")
@@ -83,7 +83,7 @@ def model_named(name: str, *, transactions: bool = True) -> str:
 @cache
 def prohibited(model: str) -> frozenset[str]:
     """Return all anomalies that a model prohibits."""
-    relations = table()
+    relations = load_model_table()
     banned = frozenset().union(*(relations.direct[weaker] for weaker in relations.implies[model]))
     return frozenset(anomaly for anomaly, meaning in relations.meaning.items() if meaning & banned)
 
@@ -91,22 +91,22 @@ def prohibited(model: str) -> frozenset[str]:
 def ruled_out(anomalies: Iterable[str]) -> frozenset[str]:
     """Return all models that at least one of the anomalies rules out."""
     found = frozenset(anomalies)
-    return frozenset(model for model in table().implies if prohibited(model) & found)
+    return frozenset(model for model in load_model_table().implies if prohibited(model) & found)
 
 
 def implied(models: Iterable[str]) -> frozenset[str]:
     """Return these models and all that they imply."""
-    relations = table().implies
+    relations = load_model_table().implies
     return frozenset(weaker for model in models for weaker in relations[model])
 
 
 def weakest(models: Iterable[str]) -> list[str]:
     """Return the models that imply none of the others, sorted by name."""
-    chosen, implies = frozenset(models), table().implies
+    chosen, implies = frozenset(models), load_model_table().implies
     return sorted(model for model in chosen if not (implies[model] - {model}) & chosen)
 
 
 def strongest(models: Iterable[str]) -> list[str]:
     """Return the models that none of the others implies, sorted by name."""
-    chosen, implies = frozenset(models), table().implies
+    chosen, implies = frozenset(models), load_model_table().implies
     return sorted(model for model in chosen if not any(model in implies[other] for other in chosen - {model}))

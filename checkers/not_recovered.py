@@ -12,10 +12,10 @@ from __future__ import annotations
 
 from typing import Any, ClassVar
 
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import INVOKE, NEMESIS, OK, Op
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 RUNS = frozenset({"load"})  # a directed run makes no faults to recover from
 
@@ -41,9 +41,9 @@ class NotRecovered:
             for event in context.events
             if event.get("event") == "not-recovered" and event["node"] not in damaged
         ]
-        final_heals = [op for op in history.of_nemesis() if _asked(op)]
+        final_heals = [op for op in history.of_nemesis() if _is_final_heal(op)]
         down_nodes = [anomaly.witness["node"] for anomaly in anomalies]
-        if down_nodes and (remaining := _still_broken(final_heals, context, down_nodes)):
+        if down_nodes and (remaining := _describe_remaining_faults(final_heals, context, down_nodes)):
             why = f"{', '.join(down_nodes)} did not serve again, which proves nothing, because not all faults could be healed: {remaining}"
             return Verdict("unknown", reason=why)
         if anomalies:
@@ -57,12 +57,12 @@ class NotRecovered:
         return Verdict(True)
 
 
-def _asked(op: Op) -> bool:
+def _is_final_heal(op: Op) -> bool:
     """Return whether this is the completion of the final heal, which names the nodes that did not come back."""
     return op.process == NEMESIS and op.type != INVOKE and op.f == "heal" and isinstance(op.value, dict) and "not_recovered" in op.value
 
 
-def _still_broken(final_heals: list[Op], context: CheckContext, down_nodes: list[str]) -> str:
+def _describe_remaining_faults(final_heals: list[Op], context: CheckContext, down_nodes: list[str]) -> str:
     """Describe the faults, ours or another harness's, that remained after the final heal. Return "" if there were none."""
     evidence = (final_heals[-1].value.get("evidence") or {}) if final_heals else {}
     left = [str(why) for why in (*evidence.get("ours", ()), *evidence.get("others", ()))]

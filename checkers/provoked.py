@@ -10,25 +10,25 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.checkers.exercised import NEVER, Gap, describe_gap
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.conditions import Declared, Failover, FaultCondition, Interruption, Progress, Recovery
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.failovers import find_failovers
-from splitbrain.harness.judge.intervals import FaultInterval, nodes_of
-from splitbrain.harness.op import OK
+from splitbrain.harness.check.failovers import find_failovers
+from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.core.op import OK
 
-SIGHTING_DELAY_S = 2.5  # a new primary is seen this late if another node does not answer
-LONG_ENOUGH_T = 2.0  # if no primary can be observed, a fault must last this many failover times
+PRIMARY_DETECTION_DELAY_S = 2.5  # a new primary is seen this late if another node does not answer
+MIN_FAILOVER_TIMES = 2.0  # if no primary can be observed, a fault must last this many failover times
 Faults = Mapping[str, Sequence[FaultInterval]]
 
 
-def assume_declared(context: CheckContext) -> Declared:
+def assume_declared(context: CheckContext) -> DeclaredConditions:
     """Return the conditions for a run that recorded none: a failover, if its system had a primary and several nodes."""
     elections = len(context.nodes) > 1 and any(event.get("event") == "primary-changed" for event in context.events)
-    return Declared(faults={kind: [Failover()] for kind in ("partition", "kill", "pause", "stop")}, elections=elections)
+    return DeclaredConditions(faults={kind: [Failover()] for kind in ("partition", "kill", "pause", "stop")}, elections=elections)
 
 
-def find_fault_gaps(declared: Declared, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> Iterator[Gap]:
+def find_fault_gaps(declared: DeclaredConditions, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> Iterator[Gap]:
     """Yield what the faults did not provoke. Kinds that were never exercised are skipped; the coverage checker reports those."""
     faults: dict[str, list[FaultInterval]] = {}
     for interval in intervals:
@@ -41,7 +41,7 @@ def find_fault_gaps(declared: Declared, intervals: Sequence[FaultInterval], hist
         if text := _describe_unmet(goal, kind, faults[kind], history, context):
             yield describe_gap(text, goal.hint, goal.essential)
     backends = {node for event in context.events if event.get("event") == "backends" for node in event["nodes"]}
-    if backends and faults and not any(backends & nodes_of(each.value) for of_kind in faults.values() for each in of_kind):
+    if backends and faults and not any(backends & get_affected_nodes(each.value) for of_kind in faults.values() for each in of_kind):
         yield Gap(f"no fault hit the services that the clients' nodes connect to: {', '.join(sorted(backends))}")
 
 
@@ -55,10 +55,10 @@ def _find_failover_gaps(
     def is_met(kinds: Sequence[str], own: bool) -> bool:
         spans = [each for kind in kinds for each in faults[kind]]
         if not observed:
-            return _longest_s(spans) >= LONG_ENOUGH_T * failover_s
+            return _longest_s(spans) >= MIN_FAILOVER_TIMES * failover_s
         if not own:
             return bool(failovers) and failovers[-1] >= first
-        return any(_any_between(failovers, each.start, (each.end or NEVER) + round(SIGHTING_DELAY_S * 1e9)) for each in spans)
+        return any(_any_between(failovers, each.start, (each.end or NEVER) + round(PRIMARY_DETECTION_DELAY_S * 1e9)) for each in spans)
 
     # One sentence if there was no failover at all; otherwise one for each kind that needs its own.
     if is_met(list(goals), own=False):
@@ -97,7 +97,7 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
         np.maximum.at(last, outline.node[done], outline.time[done])
         latest = dict(zip(outline.names, last.tolist(), strict=True))
         for each in spans:
-            nodes = nodes_of(each.value).intersection(context.nodes) or context.nodes  # for a node without clients, the other nodes count
+            nodes = get_affected_nodes(each.value).intersection(context.nodes) or context.nodes  # for a node without clients, the other nodes count
             if any(latest.get(node, -1) > (each.end or NEVER) for node in nodes):
                 return ""
         return f"no operation succeeded on an affected node after a {kind} fault"

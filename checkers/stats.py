@@ -16,17 +16,17 @@ from itertools import pairwise
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.history.columns import TYPES, Columns
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.history.arrays.columns import TYPES, Columns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.session_columns import SessionColumns, session_columns
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
 from splitbrain.harness.history.sessions import ABORTED_ERROR
-from splitbrain.harness.history.txn_columns import TxnColumns
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.history.arrays.txn_columns import TxnColumns
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.verdict import Verdict
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.outline import Mask, Outline
+    from splitbrain.harness.history.arrays.outline import Mask, Outline
 
 
 class Stats:
@@ -62,7 +62,7 @@ class Stats:
         }
         facts["ok_fraction"] = {f: round(by_f[f]["ok"] / count, 4) for f, count in sorted(invocations.items()) if count}
         if context.phases:
-            facts["by_phase"] = _by_phase(history, context.phases)
+            facts["by_phase"] = _count_history_by_phase(history, context.phases)
         if not invocations:
             return Verdict("unknown", reason="the history has no client op, so it proves nothing", facts=facts)
         if self.unproved:
@@ -76,7 +76,7 @@ class Stats:
         return Verdict(True, facts=facts)
 
 
-def by_phase(ops: Sequence[Op], phases: Sequence[Phase]) -> dict[str, dict[str, dict[str, int]]]:
+def count_ops_by_phase(ops: Sequence[Op], phases: Sequence[Phase]) -> dict[str, dict[str, dict[str, int]]]:
     """Count the completions by phase, function and type."""
     counts: dict[str, dict[str, dict[str, int]]] = {phase.name: {} for phase in phases}
     starts = [phase.start for phase in phases]
@@ -87,15 +87,15 @@ def by_phase(ops: Sequence[Op], phases: Sequence[Phase]) -> dict[str, dict[str, 
     return {phase: dict(sorted(of_phase.items())) for phase, of_phase in counts.items()}
 
 
-def _by_phase(history: History, phases: Sequence[Phase]) -> dict[str, dict[str, dict[str, int]]]:
+def _count_history_by_phase(history: History, phases: Sequence[Phase]) -> dict[str, dict[str, dict[str, int]]]:
     if history.lines is None:
-        return by_phase(history.ops, phases)
+        return count_ops_by_phase(history.ops, phases)
     time, starts = history.outline.time, [-(1 << 62), *(phase.start for phase in phases[1:]), 1 << 62]
-    ended = [_ended(history.outline, (time >= start) & (time < end)) for start, end in pairwise(starts)]
+    ended = [_count_completions(history.outline, (time >= start) & (time < end)) for start, end in pairwise(starts)]
     return {phase.name: {f: dict(by_f[f]) for f in sorted(by_f)} for phase, by_f in zip(phases, ended, strict=True)}
 
 
-def _ended(outline: Outline, chosen: Mask) -> dict[str, Counter[str]]:
+def _count_completions(outline: Outline, chosen: Mask) -> dict[str, Counter[str]]:
     """Count the client completions among the chosen lines, by function and type."""
     by_f: dict[str, Counter[str]] = {}
     for type_ in TYPES[1:]:
@@ -113,12 +113,12 @@ def tally(history: History) -> Tally:
         return _tally_txns(history.txns)
     if history.lines is not None:
         return _tally_outline(history)
-    if (sessions := session_columns(history)) is not None:
+    if (sessions := get_session_columns(history)) is not None:
         return _tally_sessions(sessions)
-    return _tally(history.ops) if history.columns is None else _tally_columns(history.columns)
+    return _tally_ops(history.ops) if history.columns is None else _tally_columns(history.columns)
 
 
-def _tally(ops: Sequence[Op]) -> Tally:
+def _tally_ops(ops: Sequence[Op]) -> Tally:
     kind = attrgetter("f", "type")
     counts = Counter(map(kind, ops))
     counts.subtract(Counter(kind(op) for op in ops if not op.is_client))
@@ -138,7 +138,7 @@ def _tally_outline(history: History) -> Tally:
     outline = history.outline
     invoked, clients = outline.of_clients(INVOKE), outline.process >= 0
     errors = Counter(f"{op.type}: {str(op.error)[:120]}" for op in history.where(outline.erred & clients & ~invoked))
-    return Counter(outline.counted(outline.f[invoked])), _ended(outline, clients), errors
+    return Counter(outline.counted(outline.f[invoked])), _count_completions(outline, clients), errors
 
 
 def _tally_columns(columns: Columns) -> Tally:
@@ -150,10 +150,10 @@ def _tally_columns(columns: Columns) -> Tally:
     named = list(zip(columns.fs, counts, strict=True))
     invocations = Counter({f: int(row[0]) for f, row in named if row[0]})
     by_f = {f: Counter(dict(zip(TYPES[1:], map(int, row[1:]), strict=True))) for f, row in named if row[1:].any()}
-    return invocations, by_f, _shortened(columns.error_texts())
+    return invocations, by_f, _shorten_errors(columns.error_texts())
 
 
-def _shortened(texts: Counter[tuple[str, str]]) -> Counter[str]:
+def _shorten_errors(texts: Counter[tuple[str, str]]) -> Counter[str]:
     errors: Counter[str] = Counter()
     for (type_, text), count in texts.items():
         errors[f"{type_}: {text[:120]}"] += count
@@ -165,7 +165,7 @@ def _tally_txns(txns: TxnColumns) -> Tally:
     import numpy as np
 
     invoked, *ended = np.bincount(txns.kind[txns.process >= 0], minlength=len(TYPES)).tolist()
-    return Counter({"txn": invoked}), {"txn": Counter(dict(zip(TYPES[1:], ended, strict=True)))}, _shortened(txns.error_texts())
+    return Counter({"txn": invoked}), {"txn": Counter(dict(zip(TYPES[1:], ended, strict=True)))}, _shorten_errors(txns.error_texts())
 
 
 def _tally_sessions(sessions: SessionColumns) -> Tally:

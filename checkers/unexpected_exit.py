@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 RUNS = frozenset({"load", "directed"})
 
@@ -27,7 +27,7 @@ class UnexpectedExit:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with an anomaly for each of the first 8 exits."""
-        exits = list(_unexpected(context.events))
+        exits = list(_find_unexcused_exits(context.events))
         anomalies = [
             Anomaly(
                 "unexpected-exit",
@@ -40,7 +40,7 @@ class UnexpectedExit:
         return Verdict(not exits, anomalies=anomalies, counts={"unexpected-exit": len(exits)} if exits else {})
 
 
-def _unexpected(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
+def _find_unexcused_exits(events: Iterable[Mapping[str, Any]]) -> Iterator[Mapping[str, Any]]:
     """Yield the exit events that no fault excuses."""
     excuses: dict[str, tuple[frozenset[str], bool]] = {}  # fault id -> its nodes, and whether its damage is permanent
     for event in events:

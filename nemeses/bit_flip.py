@@ -15,10 +15,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, out_of_order, over, same_minority, strike
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, restart_damaged, fixed_minority, inject_damage
 
 
 class BitFlip:
@@ -34,16 +34,16 @@ class BitFlip:
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if the byte range is empty, otherwise an empty string."""
-        return out_of_order(params)
+        return byte_range_error(params)
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose the same minority of nodes every time, and 1, 8 or 64 bits."""
-        return same_minority(nodes) or "one", {"count": rng.choice([1, 8, 64])}
+        return fixed_minority(nodes) or "one", {"count": rng.choice([1, 8, 64])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Flip bits."""
-        return await strike(plane, token, targets, "flip", params, view)
+        return await inject_damage(plane, token, targets, "flip", params, view)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Start the node; the bits stay flipped."""
-        return await over(plane, token)
+        return await restart_damaged(plane, token)

@@ -16,10 +16,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.clients.names import ALL, EFFECT, is_clients
-from splitbrain.harness.conditions import FaultCondition, Interruption
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, is_client_group
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Interruption
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 from splitbrain.nemeses.shared.partition_shapes import one_way
 
@@ -37,7 +37,7 @@ class Clients:
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
         """Return an error message if a pair consists of two nodes, otherwise ""."""
-        node_pair = next((pair for pair in params["pairs"] if not any(map(is_clients, pair))), None)
+        node_pair = next((pair for pair in params["pairs"] if not any(map(is_client_group, pair))), None)
         return f"{' and '.join(node_pair)} are both nodes; links between nodes are cut by partition" if node_pair else ""
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
@@ -47,7 +47,7 @@ class Clients:
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Block the links between all clients and the selected nodes, or the links given in `pairs`."""
         nodes, lost = list(targets) or list(view.nodes), params["lost"]
-        requests, answers = one_way([ALL], nodes), one_way(nodes, [ALL])
+        requests, answers = one_way([ALL_CLIENTS], nodes), one_way(nodes, [ALL_CLIENTS])
         default_pairs = [*(requests if lost != "answers" else []), *(answers if lost != "requests" else [])]
         pairs = [(source, destination) for source, destination in params["pairs"]] or default_pairs
         return await proved(plane, token, await plane.cut(token, pairs))

@@ -18,9 +18,9 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import ClockChange, FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SHAPES = ("bump", "drift", "strobe", "reset")
@@ -76,7 +76,7 @@ class Clock:
         """Change the selected nodes' clocks. A node without processes is patched when it starts during the fault."""
         if params["shape"] == "reset":
             return await self._reset(plane, targets)
-        change = _change(params)
+        change = _clock_change(params)
         if change.real and params["shape"] != "bump":
             return Outcome("failed", f"a machine's own clock can only be bumped, not {params['shape']}")
         evidence = await plane.skew(token, dict.fromkeys(targets, change))
@@ -108,7 +108,7 @@ class Clock:
         return await undone(plane, token)
 
 
-def _change(params: Mapping[str, Any]) -> ClockChange:
+def _clock_change(params: Mapping[str, Any]) -> ClockChange:
     real = bool(params.get("real"))
     if params["shape"] == "bump":
         return ClockChange(offset_ns=round(params["offset"] * 1e9), real=real)

@@ -18,17 +18,17 @@ from functools import partial
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.cluster import Cluster, Completed
-from splitbrain.harness.clusters.commands import run_here, until_cancelled
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import Evidence, FaultPlane
-from splitbrain.harness.planes.damaged_files import as_text
-from splitbrain.harness.target import Node, secrets_of
+from splitbrain.harness.core.protocols.cluster import Cluster, Completed
+from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.core.protocols.target import Node, list_secrets
 
-SHOWN = 4000  # the evidence keeps the last this many characters of stdout and of stderr
-LINE = 200
-HIDDEN = "***"
+MAX_OUTPUT_CHARS = 4000  # the evidence keeps the last this many characters of stdout and of stderr
+MAX_LINE_CHARS = 200
+REDACTED = "***"
 
 
 class Command:
@@ -57,10 +57,10 @@ class Command:
         """Run the command for all selected nodes at once, and wait for it to finish."""
         if view.cluster is None:
             return Outcome("skipped", "there is no cluster to run a command in")
-        secrets = secrets_of(view.running.target) if view.running is not None else []
+        secrets = list_secrets(view.running.target) if view.running is not None else []
         beside = params["where"] == "beside"
         running = asyncio.gather(*(_run(view, node, params, beside) for node in targets))
-        plane.owe(token, partial(_end, running), leaving=list(view.nodes) if beside else targets)
+        plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)
         start = time.monotonic()
         try:
             ended = await running
@@ -70,7 +70,7 @@ class Command:
             return Outcome("unknown", f"it was ended with the run, after {time.monotonic() - start:.1f} s")
         finally:
             await plane.undo(token)
-        nodes = {node: _shown(done, secrets) for node, done in zip(targets, ended, strict=True)}
+        nodes = {node: _node_evidence(done, secrets) for node, done in zip(targets, ended, strict=True)}
         evidence: Evidence = {
             "mechanism": "a shell on this machine" if beside else "a shell in the node",
             "in_place": all(done.code == 0 for done in ended),
@@ -81,7 +81,7 @@ class Command:
         }
         if evidence["in_place"]:
             return Outcome("injected", evidence=evidence)
-        why = "; ".join(_why(node, shown) for node, shown in nodes.items() if shown["code"])
+        why = "; ".join(_failure_message(node, shown) for node, shown in nodes.items() if shown["code"])
         return Outcome("failed", why, evidence)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
@@ -89,7 +89,7 @@ class Command:
         return Outcome("healed", evidence=await plane.undo(token))
 
 
-async def _end(running: asyncio.Future[Any]) -> Evidence:
+async def _cancel(running: asyncio.Future[Any]) -> Evidence:
     """Cancel the commands that are still running, and return the evidence."""
     finished = running.done()
     running.cancel()
@@ -100,13 +100,13 @@ async def _end(running: asyncio.Future[Any]) -> Evidence:
 async def _run(view: View, name: str, params: Mapping[str, Any], beside: bool) -> Completed:
     cluster = view.cluster
     assert cluster is not None
-    argv, env, limit_s = ["/bin/sh", "-c", params["run"]], surroundings(view, cluster, name, beside), params["limit"]
+    argv, env, limit_s = ["/bin/sh", "-c", params["run"]], command_environment(view, cluster, name, beside), params["limit"]
     if beside:
-        return await until_cancelled(lambda stop: run_here(argv, env, limit_s, stop))
+        return await run_cancellable(lambda stop: run_local_command(argv, env, limit_s, stop))
     return await cluster.exec(name, argv, limit_s, env)
 
 
-def surroundings(view: View, cluster: Cluster, name: str, beside: bool) -> dict[str, str]:
+def command_environment(view: View, cluster: Cluster, name: str, beside: bool) -> dict[str, str]:
     """Return the command's environment variables: its node, and each node's address as seen from where the command runs."""
     default_port = view.running.target.ports.get("client", 0) if view.running is not None else 0
 
@@ -130,14 +130,14 @@ def surroundings(view: View, cluster: Cluster, name: str, beside: bool) -> dict[
     }
 
 
-def _shown(done: Completed, secrets: Sequence[str]) -> dict[str, Any]:
+def _node_evidence(done: Completed, secrets: Sequence[str]) -> dict[str, Any]:
     out, err = done.stdout, done.stderr
     for secret in secrets:
-        out, err = out.replace(secret, HIDDEN), err.replace(secret, HIDDEN)
-    return {"code": done.code, "out": out[-SHOWN:], "err": err[-SHOWN:], "in_place": done.code == 0}
+        out, err = out.replace(secret, REDACTED), err.replace(secret, REDACTED)
+    return {"code": done.code, "out": out[-MAX_OUTPUT_CHARS:], "err": err[-MAX_OUTPUT_CHARS:], "in_place": done.code == 0}
 
 
-def _why(node: str, shown: Mapping[str, Any]) -> str:
+def _failure_message(node: str, shown: Mapping[str, Any]) -> str:
     """Return an error message with the exit code and the last line of output."""
     last = (shown["err"].strip() or shown["out"].strip()).rpartition("\n")[2]
-    return f"exit code {shown['code']} in {node}" + (f"; it said last: {as_text(last)[:LINE]}" if last else "")
+    return f"exit code {shown['code']} in {node}" + (f"; it said last: {escape_file_name(last)[:MAX_LINE_CHARS]}" if last else "")

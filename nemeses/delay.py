@@ -14,10 +14,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, whom, worsen
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, sample_links, degrade_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
@@ -39,13 +39,13 @@ class Delay:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose a delay from 50 ms up to the failover time (at most 0.5 s), where most failure detectors have their threshold."""
-        target, where = whom(rng)
+        target, where = sample_links(rng)
         delay = round(rng.uniform(0.05, max(0.1, min(0.5, failover_s))), 3)
         return target, {**where, "delay": delay, "jitter": round(delay / 5, 3)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Delay packets between the pairs."""
-        return await worsen(plane, token, targets, params, view, delay_ms=params["delay"] * 1e3, jitter_ms=params["jitter"] * 1e3)
+        return await degrade_links(plane, token, targets, params, view, delay_ms=params["delay"] * 1e3, jitter_ms=params["jitter"] * 1e3)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault still affects them."""

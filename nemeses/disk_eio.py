@@ -17,10 +17,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.outcomes import struck, undone
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.outcomes import verify_or_skip, undone
 
 
 class DiskEio:
@@ -39,7 +39,7 @@ class DiskEio:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Shut the selected nodes' file systems down."""
-        return await struck(plane, token, await plane.disk(token, targets, eio={"journal": params["journal"]}))
+        return await verify_or_skip(plane, token, await plane.disk(token, targets, eio={"journal": params["journal"]}))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Kill the node, mount its disk again, start it."""

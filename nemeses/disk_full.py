@@ -17,10 +17,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.outcomes import struck, undone
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.outcomes import verify_or_skip, undone
 
 
 class DiskFull:
@@ -39,7 +39,7 @@ class DiskFull:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Fill the selected nodes' disks."""
-        return await struck(plane, token, await plane.disk(token, targets, full={"left": max(0, int(params["left_bytes"]))}))
+        return await verify_or_skip(plane, token, await plane.disk(token, targets, full={"left": max(0, int(params["left_bytes"]))}))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Free the space."""

@@ -16,10 +16,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.outcomes import struck, undone
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.outcomes import verify_or_skip, undone
 
 
 class DiskSlow:
@@ -46,7 +46,7 @@ class DiskSlow:
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Slow the selected nodes' disks."""
         limits = {"bytes_per_s": max(0, round(params["kib_per_s"] * 1024)), "per_s": max(0, round(params["ops_per_s"]))}
-        return await struck(plane, token, await plane.disk(token, targets, slow=limits))
+        return await verify_or_skip(plane, token, await plane.disk(token, targets, slow=limits))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the original limits."""

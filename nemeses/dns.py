@@ -16,9 +16,9 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 

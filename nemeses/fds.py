@@ -19,11 +19,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
-from splitbrain.nemeses.shared.resource_limits import take, whom
+from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
 
 class Fds:
@@ -38,11 +38,11 @@ class Fds:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random nodes, and leave them either no free descriptor or a few for the first connections."""
-        return whom(rng), {"left": rng.choice([0, 0, 1, 3])}
+        return sample_selector(rng), {"left": rng.choice([0, 0, 1, 3])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Limit the selected nodes."""
-        return await take(plane, token, targets, fds=params["left"])
+        return await apply_limit(plane, token, targets, fds=params["left"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the original limits; restart services that have exited."""

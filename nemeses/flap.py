@@ -16,14 +16,14 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, pairs_of
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, affected_pairs
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
-PERIOD_T = (0.2, 1.0)  # as a fraction of the failover time, so that the link changes during an election
-LEAST_S = 0.2
+PERIOD_FRACTIONS = (0.2, 1.0)  # as a fraction of the failover time, so that the link changes during an election
+MIN_PERIOD_S = 0.2
 
 
 class Flap:
@@ -40,7 +40,7 @@ class Flap:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose one node's links or a single link, and a period below the failover time."""
-        period = round(max(LEAST_S, rng.uniform(*PERIOD_T) * failover_s), 3)
+        period = round(max(MIN_PERIOD_S, rng.uniform(*PERIOD_FRACTIONS) * failover_s), 3)
         if len(nodes) > 1 and rng.random() < 0.3:
             a, b = rng.sample(list(nodes), 2)
             return "", {"period": period, "pairs": [[a, b], [b, a]]}
@@ -48,7 +48,7 @@ class Flap:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Start flapping, with the links down first."""
-        pairs = pairs_of(targets, params, view.nodes)
+        pairs = affected_pairs(targets, params, view.nodes)
         if not pairs:
             return Outcome("skipped", f"{', '.join(targets) or 'the only node'} has no link to another node")
         up_s = params["period"] * params["up"]

@@ -14,10 +14,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, whom, worsen
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, sample_links, degrade_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
@@ -34,12 +34,12 @@ class Loss:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a probability from 5 % to 50 %."""
-        target, where = whom(rng)
+        target, where = sample_links(rng)
         return target, {**where, "chance": round(rng.uniform(0.05, 0.5), 2)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Drop packets between the pairs, with the given probability."""
-        return await worsen(plane, token, targets, params, view, loss=params["chance"], correlation=params["correlation"])
+        return await degrade_links(plane, token, targets, params, view, loss=params["chance"], correlation=params["correlation"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault still affects them."""

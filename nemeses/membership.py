@@ -21,15 +21,15 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.errors import Definite
-from splitbrain.harness.fault import Outcome, Running, View
-from splitbrain.harness.plane import Evidence, FaultPlane
-from splitbrain.harness.target import Membership as Members
-from splitbrain.harness.target import Node
-from splitbrain.harness.user_code import asked, bug_in_hook
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.fault import Outcome, Running, View
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.target import Membership as Members
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 
-ASK_LIMIT_S, ASK_EVERY_S = 1.5, 0.2
+QUERY_TIMEOUT_S, POLL_INTERVAL_S = 1.5, 0.2
 RESOLVE_S, JOIN_S = 8.0, 20.0  # timeouts: for the members to agree on a change, and for a node to join and serve
 
 
@@ -59,7 +59,7 @@ class Membership:
         async with self._lock:
             if lagging := await self._wait_for_new_members(running):
                 return Outcome("skipped", lagging)
-            change = Change(plane, token, running, members, view.rng.choice(list(targets)), view.rng)
+            change = MembershipChange(plane, token, running, members, view.rng.choice(list(targets)), view.rng)
             try:
                 outcome = await change.leave(params["least"])
             finally:
@@ -74,10 +74,10 @@ class Membership:
         """Wait for new members to catch up. Return a message about one that has not, or ""."""
         deadline = time.monotonic() + RESOLVE_S
         for name in sorted(self._new_members):
-            while missing := await _lacks(running, name):
+            while missing := await _missing_data(running, name):
                 if time.monotonic() > deadline:
                     return f"{name} is new, and has not caught up: {missing}"
-                await asyncio.sleep(ASK_EVERY_S)
+                await asyncio.sleep(POLL_INTERVAL_S)
             self._new_members.discard(name)
         return ""
 
@@ -90,15 +90,15 @@ class Membership:
         return Outcome("failed", str(evidence.get("why") or "it is still out"), evidence)
 
 
-async def _lacks(running: Running, name: str) -> str | None:
+async def _missing_data(running: Running, name: str) -> str | None:
     """Return a description of what data the node is still missing, or None if it has caught up."""
     try:
-        return await asyncio.wait_for(asked(running.target.in_sync, running.access(name)), ASK_LIMIT_S)
+        return await asyncio.wait_for(call_hook(running.target.in_sync, running.access(name)), QUERY_TIMEOUT_S)
     except Exception as error:  # whatever the target's hook raises, the node is not known to have caught up
-        return bug_in_hook("in_sync", error) or str(error) or type(error).__name__
+        return describe_hook_bug("in_sync", error) or str(error) or type(error).__name__
 
 
-class Change:
+class MembershipChange:
     """One node's removal and return. Progress is measured by the members' views (their lists of members), not by what was requested."""
 
     def __init__(self, plane: FaultPlane, token: str, running: Running, members: Members, name: str, rng: Random) -> None:
@@ -114,7 +114,7 @@ class Change:
 
         async def ask(name: str) -> frozenset[str] | None:
             try:
-                found = await asyncio.wait_for(asked(self.members.view, self.running.access(name)), ASK_LIMIT_S)
+                found = await asyncio.wait_for(call_hook(self.members.view, self.running.access(name)), QUERY_TIMEOUT_S)
             except Exception:  # whatever the target's hook raises, this node has no view
                 return None
             return None if found is None else frozenset(found)
@@ -139,7 +139,7 @@ class Change:
                 return next(iter(seen))
             if time.monotonic() > deadline:
                 return None
-            await asyncio.sleep(ASK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def leave(self, least: int) -> Outcome:
         """Remove the node, wait until no view contains it, and kill its service. At least `least` members must remain."""
@@ -171,14 +171,14 @@ class Change:
         while True:
             via = self.rng.choice(sorted(await self.views()) or [self.node.name])
             try:
-                await asked(self.members.leave, self.running.access(via), self.node)
+                await call_hook(self.members.leave, self.running.access(via), self.node)
                 return via, "", False
             except Definite as error:  # etcd refuses until all members have been connected for 5 s
                 if time.monotonic() > deadline:
                     return via, str(error), True
             except Exception as error:  # outcome unknown: the views decide
                 return via, str(error) or type(error).__name__, False
-            await asyncio.sleep(ASK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     async def join(self) -> Evidence:
         """Let the node join again, unless it is still a running member, and return the evidence."""
@@ -196,7 +196,7 @@ class Change:
                     break
                 except Exception as error:  # an error in the target's hook: fetch the views and try again
                     why = str(error) or type(error).__name__
-            await asyncio.sleep(ASK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         problem = await self.running.serves(name, max(1.0, deadline - time.monotonic())) if joined else why
         report = {name: {"out_s": round(out_s, 2), "joined": joined, "in_place": not problem}}
         evidence: Evidence = {"exercised": self.has_left and not problem, "in_place": not problem, "nodes": report, "member": report[name]}
@@ -205,7 +205,7 @@ class Change:
     async def _add_and_start(self, via: str) -> bool:
         name, cluster = self.node.name, self.running.cluster
         await cluster.kill([name])
-        target = await asked(self.members.join, self.running.access(via), self.node, cluster.runs(name))
+        target = await call_hook(self.members.join, self.running.access(via), self.node, cluster.runs(name))
         await cluster.become(name, target, wiped=True)
         started = await self.plane.start([name])
         return bool(started["in_place"])

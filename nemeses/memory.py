@@ -18,11 +18,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
-from splitbrain.nemeses.shared.resource_limits import take, whom
+from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
 MB = 1 << 20
 
@@ -40,11 +40,11 @@ class Memory:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose a headroom from 0 to 16 MB, a little more than a server allocates in half a minute."""
-        return whom(rng), {"headroom": rng.choice([0.0, 1.0, 4.0, 16.0])}
+        return sample_selector(rng), {"headroom": rng.choice([0.0, 1.0, 4.0, 16.0])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Limit the selected nodes."""
-        return await take(plane, token, targets, memory=round(params["headroom"] * MB))
+        return await apply_limit(plane, token, targets, memory=round(params["headroom"] * MB))
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the original limit; restart services that have exited."""

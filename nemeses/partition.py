@@ -16,17 +16,17 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.clients.names import ALL, clients_of
-from splitbrain.harness.conditions import Failover, FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of
+from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.shared import partition_shapes
-from splitbrain.nemeses.shared.client_sides import EVERYWHERE, OTHERS, OWN, TARGET, WITH, joined, like_their_nodes
+from splitbrain.nemeses.schedule.client_sides import EVERYWHERE, OTHERS, OWN, TARGET, CLIENT_SIDES, add_clients, mirror_for_clients
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SIDES = ("one", "halves", "majority", "minority", "minority-third", "primary")  # shapes that are also node selectors for one side
-SIDELESS = ("majorities-ring", "bridge")
+SHAPES_WITHOUT_SIDES = ("majorities-ring", "bridge")
 SHAPES = ("split", *SIDES, "alone", "majorities-ring", "bridge", "one-way", "custom")
 
 
@@ -39,7 +39,7 @@ class Partition:
     title: ClassVar[str] = "nodes cannot reach each other: split, one-way, bridge, ring, ..."
     params: ClassVar[Mapping[str, Any]] = {"shape": "split", "pairs": [], "direction": "out", "clients_with": EVERYWHERE}
     sides: ClassVar[Sequence[str]] = SIDES
-    choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES, "direction": ("out", "in"), "clients_with": WITH}
+    choices: ClassVar[Mapping[str, Sequence[str]]] = {"shape": SHAPES, "direction": ("out", "in"), "clients_with": CLIENT_SIDES}
     of_clients: ClassVar[bool] = True  # `pairs` may name clients
 
     def nonsense(self, params: Mapping[str, Any]) -> str:
@@ -50,8 +50,8 @@ class Partition:
         if shape == "custom" and not params["pairs"]:
             return 'shape = "custom" cuts the pairs that are named, and none are'
         if shape == "custom" and clients_with != EVERYWHERE:
-            return f'shape = "custom" names clients in its pairs ("{ALL}", "{clients_of("n1")}"), not by clients_with'
-        if shape in SIDELESS and clients_with in (TARGET, OTHERS):
+            return f'shape = "custom" names clients in its pairs ("{ALL_CLIENTS}", "{clients_of("n1")}"), not by clients_with'
+        if shape in SHAPES_WITHOUT_SIDES and clients_with in (TARGET, OTHERS):
             return f'shape = "{shape}" has no two sides; clients can be with all nodes, or each with its own: clients_with = "{OWN}"'
         return ""
 
@@ -73,7 +73,7 @@ class Partition:
         """Block the pairs that result from the shape and the selected nodes."""
         pairs = await self._pairs(targets, params, view)
         if params["clients_with"] == OWN:
-            pairs = [*pairs, *like_their_nodes(pairs, view.apart)]
+            pairs = [*pairs, *mirror_for_clients(pairs, view.apart)]
         if not pairs:
             return Outcome("skipped", f"{params['shape']} of {len(view.nodes)} nodes cuts no pair")
         return await proved(plane, token, await plane.cut(token, pairs))
@@ -81,23 +81,23 @@ class Partition:
     async def _pairs(self, targets: Sequence[str], params: Mapping[str, Any], view: View) -> list[partition_shapes.Pair]:
         nodes, shape = list(view.nodes), params["shape"]
         if shape == "custom":
-            known = {ALL, *nodes, *map(clients_of, nodes)}
+            known = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
             return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= known})
-        if shape in SIDELESS:
+        if shape in SHAPES_WITHOUT_SIDES:
             first = list(targets[:1])
             rest = view.rng.sample([node for node in nodes if node not in first], len(nodes) - len(first))
             return partition_shapes.majorities_ring(first + rest) if shape == "majorities-ring" else partition_shapes.bridge(first + rest)
-        side = list(targets) or await resolve(shape if shape in SIDES else "one", view)
-        this_side, other_side = joined(side, [node for node in nodes if node not in side], params["clients_with"])
+        side = list(targets) or await resolve_selector(shape if shape in SIDES else "one", view)
+        this_side, other_side = add_clients(side, [node for node in nodes if node not in side], params["clients_with"])
         if not other_side and shape != "alone":
-            raise NoTarget("all nodes are on one side, so nothing would be cut")
+            raise NoNodesSelected("all nodes are on one side, so nothing would be cut")
         if shape == "one-way":
             return (
                 partition_shapes.one_way(this_side, other_side)
                 if params["direction"] == "out"
                 else partition_shapes.one_way(other_side, this_side)
             )
-        between = partition_shapes.alone(side, nodes) if shape == "alone" else []
+        between = partition_shapes.isolate_each(side, nodes) if shape == "alone" else []
         return sorted({*between, *partition_shapes.split(this_side, [*this_side, *other_side])})
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:

@@ -15,10 +15,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, whom, worsen
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, sample_links, degrade_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
@@ -35,12 +35,12 @@ class Rate:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links and a rate from 100 kbit/s to 3 Mbit/s."""
-        target, where = whom(rng)
+        target, where = sample_links(rng)
         return target, {**where, "kbit": rng.choice([100, 300, 1000, 3000])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Limit the links between the pairs."""
-        return await worsen(plane, token, targets, params, view, rate_kbit=params["kbit"])
+        return await degrade_links(plane, token, targets, params, view, rate_kbit=params["kbit"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault still affects them."""

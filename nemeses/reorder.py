@@ -14,10 +14,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, whom, worsen
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, sample_links, degrade_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 
@@ -35,13 +35,13 @@ class Reorder:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random links, a probability from 10 % to 50 %, and a delay from 20 to 100 ms."""
-        target, where = whom(rng)
+        target, where = sample_links(rng)
         return target, {**where, "chance": round(rng.uniform(0.1, 0.5), 2), "delay": round(rng.uniform(0.02, 0.1), 3)}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Delay most packets between the pairs, so that the others overtake them."""
         quality = {"reorder": params["chance"], "delay_ms": params["delay"] * 1e3, "correlation": params["correlation"]}
-        return await worsen(plane, token, targets, params, view, **quality)
+        return await degrade_links(plane, token, targets, params, view, **quality)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the links, unless another fault still affects them."""

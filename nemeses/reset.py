@@ -16,10 +16,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, pairs_of, whom
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, affected_pairs, sample_links
 from splitbrain.nemeses.shared.outcomes import proved
 
 
@@ -36,11 +36,11 @@ class Reset:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose the nodes whose connections are reset: mostly one, sometimes a minority or all."""
-        return whom(rng)[0], {}
+        return sample_links(rng)[0], {}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Reset the connections between the pairs."""
-        pairs = pairs_of(targets, params, view.nodes)
+        pairs = affected_pairs(targets, params, view.nodes)
         if not pairs:
             return Outcome("skipped", f"{', '.join(targets) or 'the only node'} has no link to another node")
         outcome = await proved(plane, token, await plane.reset(token, pairs))

@@ -14,10 +14,10 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.node_by_node import take_turns
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.node_by_node import restart_in_turn
 
 
 class Rolling:
@@ -44,7 +44,7 @@ class Rolling:
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Restart the selected nodes in turn."""
-        return await take_turns(plane, token, [[node] for node in targets], params, view)
+        return await restart_in_turn(plane, token, [[node] for node in targets], params, view)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Do nothing, unless a restart was interrupted."""

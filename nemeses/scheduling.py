@@ -17,11 +17,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
-from splitbrain.nemeses.shared.resource_limits import take
+from splitbrain.nemeses.shared.resource_limits import apply_limit
 
 
 class Scheduling:
@@ -46,7 +46,7 @@ class Scheduling:
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Start assigning random priorities."""
         noise = {"every_s": max(0.05, params["every"]), "idle": params["idle"], "seed": view.rng.randrange(2**32)}
-        return await take(plane, token, targets, scheduling=noise)
+        return await apply_limit(plane, token, targets, scheduling=noise)
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore each thread's priority."""

@@ -18,11 +18,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Progress
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import undone
-from splitbrain.nemeses.shared.resource_limits import take, whom
+from splitbrain.nemeses.shared.resource_limits import apply_limit, sample_selector
 
 
 class SlowCpu:
@@ -37,11 +37,11 @@ class SlowCpu:
 
     def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
         """Choose random nodes and a share from 2 % to 25 % of a CPU."""
-        return whom(rng), {"percent": rng.choice([2.0, 5.0, 10.0, 25.0])}
+        return sample_selector(rng), {"percent": rng.choice([2.0, 5.0, 10.0, 25.0])}
 
     async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
         """Slow the selected nodes."""
-        return await take(plane, token, targets, cpu=params["percent"])
+        return await apply_limit(plane, token, targets, cpu=params["percent"])
 
     async def heal(self, plane: FaultPlane, token: str) -> Outcome:
         """Restore the original quota, unless another fault asks for less."""

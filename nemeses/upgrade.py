@@ -17,11 +17,11 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.conditions import FaultCondition, Recovery
-from splitbrain.harness.fault import Outcome, Running, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.harness.user_code import asked
-from splitbrain.nemeses.shared.node_by_node import take_turns
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
+from splitbrain.harness.core.protocols.fault import Outcome, Running, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.nemeses.shared.node_by_node import restart_in_turn
 
 
 class Upgrade:
@@ -51,7 +51,7 @@ class Upgrade:
         running = view.running
         if running is None:
             return Outcome("skipped", "there is no target here that could be started in another version")
-        new_versions = {node: _wanted(running, node, params["version"]) for node in targets}
+        new_versions = {node: _choose_version(running, node, params["version"]) for node in targets}
         refused = [f"{node}: {version}" for node, (version, is_possible) in new_versions.items() if not is_possible]
         nodes = [node for node, (_, is_possible) in new_versions.items() if is_possible]
         if not nodes:
@@ -61,7 +61,7 @@ class Upgrade:
         async def change(node: str) -> None:
             await running.cluster.become(node, running.cluster.runs(node).at(new_versions[node][0]))
 
-        outcome = await take_turns(plane, token, [[n] for n in nodes] if params["how"] == "rolling" else [nodes], params, view, change)
+        outcome = await restart_in_turn(plane, token, [[n] for n in nodes] if params["how"] == "rolling" else [nodes], params, view, change)
         for node in nodes:
             if node in outcome.evidence["nodes"]:
                 outcome.evidence["nodes"][node].update(before=old_versions[node], **await self._reported_version(running, node))
@@ -81,7 +81,7 @@ class Upgrade:
 
     async def _reported_version(self, running: Running, node: str) -> dict[str, str]:
         try:
-            return {"says": await asked(running.target.version, running.access(node))}
+            return {"says": await call_hook(running.target.version, running.access(node))}
         except Exception as error:  # the target's hook may raise anything, and the node may be down
             return {"says": "", "no_answer": str(error) or type(error).__name__}
 
@@ -90,7 +90,7 @@ class Upgrade:
         return Outcome("healed", evidence=await plane.undo(token))
 
 
-def _wanted(running: Running, node: str, requested: str) -> tuple[str, bool]:
+def _choose_version(running: Running, node: str, requested: str) -> tuple[str, bool]:
     """Return (the version that this node should run, True), or (why it keeps its version, False)."""
     versions, current = list(running.target.versions), running.cluster.runs(node).opt["version"]
     if requested == current or (not requested and current == versions[-1]):

@@ -27,115 +27,115 @@ from splitbrain import forwarding
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
-    from splitbrain.harness import capabilities as capabilities
-    from splitbrain.harness import generators as generators
-    from splitbrain.harness.capabilities import Client as Client
-    from splitbrain.harness.capabilities import ErrorTable as ErrorTable
-    from splitbrain.harness.capabilities import Result as Result
-    from splitbrain.harness.checker import CheckContext as CheckContext
-    from splitbrain.harness.checker import Checker as Checker
-    from splitbrain.harness.checker import Model as Model
-    from splitbrain.harness.checker_spec import CheckerSpec as CheckerSpec
-    from splitbrain.harness.checker_spec import Require as Require
-    from splitbrain.harness.conditions import Failover as Failover
-    from splitbrain.harness.conditions import FinalRead as FinalRead
-    from splitbrain.harness.conditions import Interruption as Interruption
-    from splitbrain.harness.conditions import Overlap as Overlap
-    from splitbrain.harness.conditions import Progress as Progress
-    from splitbrain.harness.conditions import ReadAfterWrite as ReadAfterWrite
-    from splitbrain.harness.conditions import Recovery as Recovery
-    from splitbrain.harness.errors import Compacted as Compacted
-    from splitbrain.harness.errors import Definite as Definite
-    from splitbrain.harness.errors import Indefinite as Indefinite
-    from splitbrain.harness.errors import SetupError as SetupError
-    from splitbrain.harness.errors import Unsupported as Unsupported
-    from splitbrain.harness.errors import UsageError as UsageError
-    from splitbrain.harness.fault import Fault as Fault
-    from splitbrain.harness.fault import Outcome as Outcome
-    from splitbrain.harness.fault import View as View
+    from splitbrain.harness.core.protocols import capabilities as capabilities
+    from splitbrain.harness.core import generators as generators
+    from splitbrain.harness.core.protocols.capabilities import Client as Client
+    from splitbrain.harness.core.protocols.capabilities import ErrorTable as ErrorTable
+    from splitbrain.harness.core.protocols.capabilities import Result as Result
+    from splitbrain.harness.check.protocol import CheckContext as CheckContext
+    from splitbrain.harness.check.protocol import Checker as Checker
+    from splitbrain.harness.check.protocol import Model as Model
+    from splitbrain.harness.core.protocols.checker_spec import CheckerSpec as CheckerSpec
+    from splitbrain.harness.core.protocols.checker_spec import Require as Require
+    from splitbrain.harness.core.protocols.conditions import Failover as Failover
+    from splitbrain.harness.core.protocols.conditions import FinalRead as FinalRead
+    from splitbrain.harness.core.protocols.conditions import Interruption as Interruption
+    from splitbrain.harness.core.protocols.conditions import Overlap as Overlap
+    from splitbrain.harness.core.protocols.conditions import Progress as Progress
+    from splitbrain.harness.core.protocols.conditions import ReadAfterWrite as ReadAfterWrite
+    from splitbrain.harness.core.protocols.conditions import Recovery as Recovery
+    from splitbrain.harness.core.errors import Compacted as Compacted
+    from splitbrain.harness.core.errors import Definite as Definite
+    from splitbrain.harness.core.errors import Indefinite as Indefinite
+    from splitbrain.harness.core.errors import SetupError as SetupError
+    from splitbrain.harness.core.errors import Unsupported as Unsupported
+    from splitbrain.harness.core.errors import UsageError as UsageError
+    from splitbrain.harness.core.protocols.fault import Fault as Fault
+    from splitbrain.harness.core.protocols.fault import Outcome as Outcome
+    from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.history.format import Format as Format
     from splitbrain.harness.history.history import History as History
     from splitbrain.harness.history.seen import Seen as Seen
-    from splitbrain.harness.op import Op as Op
-    from splitbrain.harness.options import Option as Option
-    from splitbrain.harness.plane import ClockChange as ClockChange
-    from splitbrain.harness.plane import FaultPlane as FaultPlane
+    from splitbrain.harness.core.op import Op as Op
+    from splitbrain.harness.core.options import Option as Option
+    from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
+    from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
     from splitbrain.harness.report.panel import Panel as Panel
     from splitbrain.harness.report.panel import RunData as RunData
-    from splitbrain.harness.target import Access as Access
-    from splitbrain.harness.target import Membership as Membership
-    from splitbrain.harness.target import Node as Node
-    from splitbrain.harness.target import Recipe as Recipe
-    from splitbrain.harness.target import Service as Service
-    from splitbrain.harness.target import Site as Site
-    from splitbrain.harness.target import Target as Target
-    from splitbrain.harness.target import Wheel as Wheel
+    from splitbrain.harness.core.protocols.target import Access as Access
+    from splitbrain.harness.core.protocols.target import Membership as Membership
+    from splitbrain.harness.core.protocols.target import Node as Node
+    from splitbrain.harness.core.protocols.target import Recipe as Recipe
+    from splitbrain.harness.core.protocols.target import Service as Service
+    from splitbrain.harness.core.protocols.target import Site as Site
+    from splitbrain.harness.core.protocols.target import Target as Target
+    from splitbrain.harness.core.protocols.target import Wheel as Wheel
     from splitbrain.harness.testing.calls import Judged as Judged
     from splitbrain.harness.testing.calls import check as check
     from splitbrain.harness.testing.calls import run as run
-    from splitbrain.harness.verdict import Anomaly as Anomaly
-    from splitbrain.harness.verdict import Verdict as Verdict
-    from splitbrain.harness.workload import Completion as Completion
-    from splitbrain.harness.workload import Workload as Workload
-    from splitbrain.harness.workload import WorkloadContext as WorkloadContext
+    from splitbrain.harness.core.verdict import Anomaly as Anomaly
+    from splitbrain.harness.core.verdict import Verdict as Verdict
+    from splitbrain.harness.core.protocols.workload import Completion as Completion
+    from splitbrain.harness.core.protocols.workload import Workload as Workload
+    from splitbrain.harness.core.protocols.workload import WorkloadContext as WorkloadContext
     from splitbrain.nemeses.shared.outcomes import proved as proved
     from splitbrain.nemeses.shared.outcomes import undone as undone
     from splitbrain.workloads.final_reads import insist as insist
     from splitbrain.workloads.final_reads import on_every_node as on_every_node
 
 _HOME = {
-    "Access": "splitbrain.harness.target",
+    "Access": "splitbrain.harness.core.protocols.target",
     "Act": "splitbrain.checkers.acts",
-    "Anomaly": "splitbrain.harness.verdict",
-    "CheckContext": "splitbrain.harness.checker",
-    "Checker": "splitbrain.harness.checker",
-    "CheckerSpec": "splitbrain.harness.checker",
-    "Client": "splitbrain.harness.capabilities",
-    "ClockChange": "splitbrain.harness.plane",
-    "Compacted": "splitbrain.harness.errors",
-    "Completion": "splitbrain.harness.workload",
-    "Definite": "splitbrain.harness.errors",
-    "ErrorTable": "splitbrain.harness.capabilities",
-    "Failover": "splitbrain.harness.conditions",
-    "Fault": "splitbrain.harness.fault",
-    "FaultPlane": "splitbrain.harness.plane",
-    "FinalRead": "splitbrain.harness.conditions",
+    "Anomaly": "splitbrain.harness.core.verdict",
+    "CheckContext": "splitbrain.harness.check.protocol",
+    "Checker": "splitbrain.harness.check.protocol",
+    "CheckerSpec": "splitbrain.harness.check.protocol",
+    "Client": "splitbrain.harness.core.protocols.capabilities",
+    "ClockChange": "splitbrain.harness.core.protocols.fault_backend",
+    "Compacted": "splitbrain.harness.core.errors",
+    "Completion": "splitbrain.harness.core.protocols.workload",
+    "Definite": "splitbrain.harness.core.errors",
+    "ErrorTable": "splitbrain.harness.core.protocols.capabilities",
+    "Failover": "splitbrain.harness.core.protocols.conditions",
+    "Fault": "splitbrain.harness.core.protocols.fault",
+    "FaultPlane": "splitbrain.harness.core.protocols.fault_backend",
+    "FinalRead": "splitbrain.harness.core.protocols.conditions",
     "Format": "splitbrain.harness.history.format",
     "History": "splitbrain.harness.history.history",
-    "Indefinite": "splitbrain.harness.errors",
-    "Interruption": "splitbrain.harness.conditions",
+    "Indefinite": "splitbrain.harness.core.errors",
+    "Interruption": "splitbrain.harness.core.protocols.conditions",
     "Invariant": "splitbrain.checkers.invariant",
     "Judged": "splitbrain.harness.testing.calls",
-    "Membership": "splitbrain.harness.target",
-    "Model": "splitbrain.harness.checker",
-    "Node": "splitbrain.harness.target",
-    "Op": "splitbrain.harness.op",
-    "Option": "splitbrain.harness.options",
-    "Outcome": "splitbrain.harness.fault",
-    "Overlap": "splitbrain.harness.conditions",
+    "Membership": "splitbrain.harness.core.protocols.target",
+    "Model": "splitbrain.harness.check.protocol",
+    "Node": "splitbrain.harness.core.protocols.target",
+    "Op": "splitbrain.harness.core.op",
+    "Option": "splitbrain.harness.core.options",
+    "Outcome": "splitbrain.harness.core.protocols.fault",
+    "Overlap": "splitbrain.harness.core.protocols.conditions",
     "Panel": "splitbrain.harness.report.panel",
-    "Progress": "splitbrain.harness.conditions",
-    "ReadAfterWrite": "splitbrain.harness.conditions",
-    "Recipe": "splitbrain.harness.target",
-    "Recovery": "splitbrain.harness.conditions",
-    "Require": "splitbrain.harness.checker",
-    "Result": "splitbrain.harness.capabilities",
+    "Progress": "splitbrain.harness.core.protocols.conditions",
+    "ReadAfterWrite": "splitbrain.harness.core.protocols.conditions",
+    "Recipe": "splitbrain.harness.core.protocols.target",
+    "Recovery": "splitbrain.harness.core.protocols.conditions",
+    "Require": "splitbrain.harness.check.protocol",
+    "Result": "splitbrain.harness.core.protocols.capabilities",
     "RunData": "splitbrain.harness.report.panel",
     "Seen": "splitbrain.harness.history.seen",
-    "Service": "splitbrain.harness.target",
-    "SetupError": "splitbrain.harness.errors",
-    "Site": "splitbrain.harness.target",
-    "Target": "splitbrain.harness.target",
-    "Unsupported": "splitbrain.harness.errors",
-    "UsageError": "splitbrain.harness.errors",
-    "Verdict": "splitbrain.harness.verdict",
-    "View": "splitbrain.harness.fault",
-    "Wheel": "splitbrain.harness.target",
-    "Workload": "splitbrain.harness.workload",
-    "WorkloadContext": "splitbrain.harness.workload",
-    "capabilities": "splitbrain.harness.capabilities",
+    "Service": "splitbrain.harness.core.protocols.target",
+    "SetupError": "splitbrain.harness.core.errors",
+    "Site": "splitbrain.harness.core.protocols.target",
+    "Target": "splitbrain.harness.core.protocols.target",
+    "Unsupported": "splitbrain.harness.core.errors",
+    "UsageError": "splitbrain.harness.core.errors",
+    "Verdict": "splitbrain.harness.core.verdict",
+    "View": "splitbrain.harness.core.protocols.fault",
+    "Wheel": "splitbrain.harness.core.protocols.target",
+    "Workload": "splitbrain.harness.core.protocols.workload",
+    "WorkloadContext": "splitbrain.harness.core.protocols.workload",
+    "capabilities": "splitbrain.harness.core.protocols.capabilities",
     "check": "splitbrain.harness.testing.calls",
-    "generators": "splitbrain.harness.generators",
+    "generators": "splitbrain.harness.core.generators",
     "insist": "splitbrain.workloads.final_reads",
     "on_every_node": "splitbrain.workloads.final_reads",
     "proved": "splitbrain.nemeses.shared.outcomes",

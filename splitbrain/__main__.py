@@ -70,9 +70,9 @@ def guarded(arguments: list[str]) -> int:
 
 def _internal(error: BaseException) -> int:
     """A bug in Splitbrain, or a mistake in a user's file: one sentence, and an exit code that says which."""
-    from splitbrain.harness.user_code import told
+    from splitbrain.harness.core.util.user_code import report_unexpected_error
 
-    return told(error)
+    return report_unexpected_error(error)
 
 
 if __name__ == "__main__":

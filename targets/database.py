@@ -20,12 +20,12 @@ import importlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.install import install_hint
-from splitbrain.harness.options import Option
-from splitbrain.harness.systems.facts import Container, Instance, Survey
-from splitbrain.harness.target import Access, Node, Service, Site, Target
-from splitbrain.targets.refusals import run_preflight
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Service, Site, Target
+from splitbrain.targets.preflight_errors import run_preflight
 from splitbrain.targets.tls import build_context
 
 PASSWORD_OPTION = Option("", "env:NAME, the variable that has the password", secret=True)

@@ -16,11 +16,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.core.errors import Definite, Indefinite
 
-FIRST_TRIES_S = (0.2, 0.4)  # nothing is sent before there is a connection, so a retry repeats nothing
-QUOTED = 120  # how much of a response that is not JSON is quoted in the error
-HEAD_LIMIT = 1 << 16  # for a response's headers, and for a chunk's size line; bodies are not limited
+EARLY_CONNECT_TIMEOUTS_S = (0.2, 0.4)  # nothing is sent before there is a connection, so a retry repeats nothing
+MAX_QUOTED_BYTES = 120  # how much of a response that is not JSON is quoted in the error
+MAX_HEADER_BYTES = 1 << 16  # for a response's headers, and for a chunk's size line; bodies are not limited
 
 
 class JsonConnection:
@@ -46,13 +46,13 @@ class JsonConnection:
 
     async def _connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Open the TCP connection, retrying early: a SYN to a node that is just starting is lost, and Linux resends it only after 1 s."""
-        for attempt_timeout_s in FIRST_TRIES_S:
+        for attempt_timeout_s in EARLY_CONNECT_TIMEOUTS_S:
             try:
                 async with asyncio.timeout(attempt_timeout_s):
-                    return await asyncio.open_connection(self.host, self.port, limit=HEAD_LIMIT, ssl=self._tls)
+                    return await asyncio.open_connection(self.host, self.port, limit=MAX_HEADER_BYTES, ssl=self._tls)
             except TimeoutError:
                 continue
-        return await asyncio.open_connection(self.host, self.port, limit=HEAD_LIMIT, ssl=self._tls)
+        return await asyncio.open_connection(self.host, self.port, limit=MAX_HEADER_BYTES, ssl=self._tls)
 
     def close(self) -> None:
         """Close the connection at once, so that no late answer can be mistaken for that of a later request."""
@@ -66,7 +66,7 @@ class JsonConnection:
         try:
             return status, msgspec.json.decode(answer) if answer else None
         except ValueError as error:
-            raise Indefinite(f"sent, then: status {status}, no JSON: {answer[:QUOTED].decode(errors='replace').strip()!r}") from error
+            raise Indefinite(f"sent, then: status {status}, no JSON: {answer[:MAX_QUOTED_BYTES].decode(errors='replace').strip()!r}") from error
 
     async def exchange(self, path: str, body: Any) -> tuple[int, bytes]:
         """Send a JSON body, and return the status and the raw response body. Raise Indefinite if the response is missing."""
@@ -75,7 +75,7 @@ class JsonConnection:
         try:
             writer.write(request)
             async with asyncio.timeout(self.timeout_s):
-                status, keep_alive, answer = await _response(reader)
+                status, keep_alive, answer = await _read_response(reader)
             reusable = keep_alive
             return status, answer
         except (TimeoutError, OSError, EOFError, ValueError, asyncio.LimitOverrunError) as error:
@@ -91,11 +91,11 @@ class JsonConnection:
         try:
             # Without `Connection: close`, Go's servers discard the unread part of a request when they begin to respond.
             writer.write(self._build_request(path, body, *more, fields=b"Connection: close\r\n"))
-            status, fields = await _head(reader)
+            status, fields = await _read_headers(reader)
             if status != 200 or fields.get("transfer-encoding", "").lower() != "chunked":
                 raise Indefinite(f"status {status}, and no stream")
             rest = b""
-            while chunk := await _chunk(reader):
+            while chunk := await _read_chunk(reader):
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in filter(bytes.strip, lines):
                     yield msgspec.json.decode(line)
@@ -117,33 +117,33 @@ class JsonConnection:
         return b"POST %s HTTP/1.1\r\n%sContent-Length: %d\r\n\r\n%s" % (path.encode(), head, len(content), content)
 
 
-async def _head(reader: asyncio.StreamReader) -> tuple[int, dict[str, str]]:
+async def _read_headers(reader: asyncio.StreamReader) -> tuple[int, dict[str, str]]:
     head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
     first, *lines = head[:-4].split("\r\n")
     fields = {name.strip().lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     return int([*first.split(" ", 2), ""][1]), fields  # ValueError if there is no status
 
 
-async def _response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:
+async def _read_response(reader: asyncio.StreamReader) -> tuple[int, bool, bytes]:
     """Read a response. Return its status, whether the connection may be reused, and its body."""
-    status, fields = await _head(reader)
+    status, fields = await _read_headers(reader)
     keep_alive = fields.get("connection", "").lower() != "close"
     if fields.get("transfer-encoding", "").lower() == "chunked":
-        return status, keep_alive, await _chunks(reader)
+        return status, keep_alive, await _read_chunked_body(reader)
     if "content-length" in fields:
         return status, keep_alive, await reader.readexactly(int(fields["content-length"]))
     return status, False, await reader.read()
 
 
-async def _chunk(reader: asyncio.StreamReader) -> bytes:
+async def _read_chunk(reader: asyncio.StreamReader) -> bytes:
     """Read the next chunk of a chunked body. The last chunk is empty."""
     size = int((await reader.readuntil(b"\r\n")).split(b";")[0], 16)
     return (await reader.readexactly(size + 2))[:-2] if size else b""
 
 
-async def _chunks(reader: asyncio.StreamReader) -> bytes:
+async def _read_chunked_body(reader: asyncio.StreamReader) -> bytes:
     parts = []
-    while chunk := await _chunk(reader):
+    while chunk := await _read_chunk(reader):
         parts.append(chunk)
     while await reader.readuntil(b"\r\n") != b"\r\n":  # trailers are ignored
         pass

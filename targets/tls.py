@@ -14,9 +14,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 
 TLS_OPTIONS: Mapping[str, Option] = {
     "tls": Option(False, "connect by TLS; implied by cert and ca"),
@@ -25,9 +25,9 @@ TLS_OPTIONS: Mapping[str, Option] = {
     "ca": Option("", "PEM file with the CA that must have signed the server's certificate (default: not verified)"),
 }
 CERTIFICATE_HINT = "add -o cert=FILE -o key=FILE (PEM files on this machine); -o ca=FILE also verifies the server"
-HANDSHAKE_S, ALERT_S = 3.0, 0.5
+HANDSHAKE_TIMEOUT_S, ALERT_WAIT_S = 3.0, 0.5
 CERTIFICATE_ALERTS = ("ALERT_CERTIFICATE", "ALERT_BAD_CERTIFICATE", "ALERT_UNKNOWN_CA", "ALERT_UNSUPPORTED_CERTIFICATE")
-NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL", "PACKET_LENGTH_TOO_LONG")
+NOT_TLS_ERRORS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "UNKNOWN_PROTOCOL", "PACKET_LENGTH_TOO_LONG")
 
 
 class TlsFiles(NamedTuple):
@@ -43,7 +43,7 @@ def uses_tls(options: Mapping[str, Any]) -> bool:
     return any(options.get(name) for name in TLS_OPTIONS)
 
 
-def read_files(options: Mapping[str, Any]) -> TlsFiles:
+def get_tls_files(options: Mapping[str, Any]) -> TlsFiles:
     """Return the paths from the options, with `~` expanded and `key` defaulting to `cert`."""
     cert, key, ca = (str(Path(options[name]).expanduser()) if options.get(name) else "" for name in TlsFiles._fields)
     return TlsFiles(cert, key or cert, ca)
@@ -51,7 +51,7 @@ def read_files(options: Mapping[str, Any]) -> TlsFiles:
 
 def build_context(options: Mapping[str, Any]) -> ssl.SSLContext | None:
     """Return the clients' SSL context, or None without TLS. Raise UsageError if a file is missing or has the wrong content."""
-    return _load_context(read_files(options)) if uses_tls(options) else None
+    return _load_context(get_tls_files(options)) if uses_tls(options) else None
 
 
 @cache
@@ -68,18 +68,18 @@ def _load_context(files: TlsFiles) -> ssl.SSLContext:
         if files.ca:
             context.load_verify_locations(files.ca)
     except OSError as error:
-        raise UsageError(f"option ca: {files.ca} {_explain_load(error, 'certificate')}", way_out="give the CA's PEM file") from error
+        raise UsageError(f"option ca: {files.ca} {_describe_load_error(error, 'certificate')}", way_out="give the CA's PEM file") from error
     try:
         if files.cert:
             context.load_cert_chain(files.cert, files.key, password=lambda: _refuse_passphrase(files.key))
     except OSError as error:
         paths = f"{files.cert} with {files.key}" if files.key != files.cert else files.cert
-        message = f"options cert and key: {paths} {_explain_load(error, 'certificate with a matching key')}"
+        message = f"options cert and key: {paths} {_describe_load_error(error, 'certificate with a matching key')}"
         raise UsageError(message, way_out="give -o cert=FILE -o key=FILE, a certificate and its own private key") from error
     return context
 
 
-def _explain_load(error: OSError, wanted: str) -> str:
+def _describe_load_error(error: OSError, wanted: str) -> str:
     return f"is not a PEM {wanted}" if isinstance(error, ssl.SSLError) else f"cannot be read: {error.strerror}"
 
 
@@ -96,7 +96,7 @@ async def diagnose_tls(
     name: the node's name as the user knows it.
     preamble: performs the protocol's plain-text exchange before the handshake, if it has one.
     """
-    context = _load_context(read_files(options))
+    context = _load_context(get_tls_files(options))
     outcome = await asyncio.to_thread(_try_handshake, address, context, preamble)
     message = hint = ""
     if isinstance(outcome, ssl.SSLCertVerificationError):
@@ -109,7 +109,7 @@ async def diagnose_tls(
         message, hint = f"{name} wants a client certificate", CERTIFICATE_HINT
     elif outcome is None and not uses_tls(options):
         message, hint = f"{name} accepts only TLS connections", "add -o tls=true"
-    elif outcome is not None and uses_tls(options) and any(reason in str(outcome) for reason in NOT_TLS):
+    elif outcome is not None and uses_tls(options) and any(reason in str(outcome) for reason in NOT_TLS_ERRORS):
         message, hint = f"{name} does not speak TLS on this port", "leave out the options tls, cert, key and ca"
     return UsageError(message, "nothing was touched", hint) if message else None
 
@@ -117,12 +117,12 @@ async def diagnose_tls(
 def _try_handshake(address: tuple[str, int], context: ssl.SSLContext, preamble: Callable[[socket.socket], object] | None) -> OSError | None:
     """Attempt a TLS handshake, and return its error, or None if the server accepts it."""
     try:
-        with socket.create_connection(address, stretch(HANDSHAKE_S)) as plain:
+        with socket.create_connection(address, scale_limit(HANDSHAKE_TIMEOUT_S)) as plain:
             if preamble is not None:
                 preamble(plain)
             with context.wrap_socket(plain) as secured:
                 # In TLS 1.3 the client's handshake ends before the server has checked the client: its alert comes with the first read.
-                secured.settimeout(stretch(ALERT_S))
+                secured.settimeout(scale_limit(ALERT_WAIT_S))
                 try:
                     secured.recv(1)
                 except TimeoutError:

@@ -13,19 +13,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Bank, InteractiveTransactions, OpenTransaction
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, WorkloadCondition
-from splitbrain.harness.generators import Dice
-from splitbrain.harness.generators.basic import Drawn
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Bank, InteractiveTransactions, OpenTransaction
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.generators import Dice
+from splitbrain.harness.core.generators.basic import Drawn
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
-from splitbrain.workloads.interactive import Steps, as_called
+from splitbrain.workloads.interactive import Steps, run_steps
 
-MOST = 5
-READ_OF = 3  # one op in this many is a read
+MAX_AMOUNT = 5
+OPS_PER_READ = 3  # one op in this many is a read
 
 
 class BankWorkload(Workload):
@@ -55,11 +55,11 @@ class BankWorkload(Workload):
         return Drawn(self.context.seed, self._sample_op)
 
     def _sample_op(self, dice: Dice, n: int) -> Mapping[str, Any]:
-        if dice.below(READ_OF) == 0:
+        if dice.below(OPS_PER_READ) == 0:
             return {"f": "read"}
         source, step = dice.below(len(self.accounts)), 1 + dice.below(len(self.accounts) - 1)
         destination = self.accounts[(source + step) % len(self.accounts)]
-        return {"f": "transfer", "value": {"from": self.accounts[source], "to": destination, "amount": 1 + dice.below(MOST)}}
+        return {"f": "transfer", "value": {"from": self.accounts[source], "to": destination, "amount": 1 + dice.below(MAX_AMOUNT)}}
 
     def final(self) -> Any:
         """Read all accounts on every node, with retries."""
@@ -68,7 +68,7 @@ class BankWorkload(Workload):
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
         if self.interactive:
-            return client.transaction(lambda txn: as_called(self._run_interactively(txn, op)), ext=op.ext)
+            return client.transaction(lambda txn: run_steps(self._run_interactively(txn, op)), ext=op.ext)
         if op.f == "read":
             return client.balances(self.accounts, ext=op.ext)
         return client.transfer(op.value["from"], op.value["to"], op.value["amount"], ext=op.ext)

@@ -14,16 +14,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Register
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
-from splitbrain.workloads.register import group_size, judge_of
+from splitbrain.harness.core.protocols.capabilities import Register
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.register import choose_group_size, select_register_checker
 
-LINES, OPS = 6, 60  # at 200 ops/s a conversation of 60 ops lasts 0.3 s, longer than most link delays
+MAX_LINES, OPS_PER_CONVERSATION = 6, 60  # at 200 ops/s a conversation of 60 ops lasts 0.3 s, longer than most link delays
 
 
 class CausalWorkload(Workload):
@@ -38,7 +38,7 @@ class CausalWorkload(Workload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         hop = bool(context.options.get("hop", False))
-        self.rules = _Rules(context.seed, context.prefix, tuple(context.nodes) if hop else ())
+        self.rules = _Settings(context.seed, context.prefix, tuple(context.nodes) if hop else ())
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -47,8 +47,8 @@ class CausalWorkload(Workload):
 
     def load(self) -> Any:
         """Generate conversations without end."""
-        live = self.context.concurrency // group_size(len(self.context.nodes), self.context.concurrency)
-        return _Talks(self.rules, tuple(_Talk(number) for number in range(live)), {})
+        live = self.context.concurrency // choose_group_size(len(self.context.nodes), self.context.concurrency)
+        return _ConversationGenerator(self.rules, tuple(_Conversation(number) for number in range(live)), {})
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -62,7 +62,7 @@ class CausalWorkload(Workload):
 
     def judges(self) -> list[CheckerSpec]:
         """Check the promised model, by default causal memory, over all keys."""
-        return [judge_of(self.context.consistency)]
+        return [select_register_checker(self.context.consistency)]
 
     def requires(self) -> list[Require]:
         """Require successful reads and writes."""
@@ -73,7 +73,7 @@ class CausalWorkload(Workload):
         return [ReadAfterWrite(["write"], ["read"], essential=True)]
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """Settings shared by all conversations. `nodes` are the nodes that operations may go to; empty if processes stay on their own."""
 
     seed: int
@@ -81,7 +81,7 @@ class _Rules(NamedTuple):
     nodes: tuple[str, ...]
 
 
-class _Talk(NamedTuple):
+class _Conversation(NamedTuple):
     """A conversation: the number of lines whose writes have begun, and the number of its ops."""
 
     number: int
@@ -89,7 +89,7 @@ class _Talk(NamedTuple):
     ops: int = 0
 
 
-class _Talks(Generator):
+class _ConversationGenerator(Generator):
     """Generates the operations of the live conversations.
 
     `at` maps each process to (conversation, line, whether it has seen it): the line that it is reading, or has read and not yet answered.
@@ -97,7 +97,7 @@ class _Talks(Generator):
 
     __slots__ = ("at", "n", "rules", "talks")
 
-    def __init__(self, rules: _Rules, talks: tuple[_Talk, ...], at: Mapping[Any, tuple[int, int, bool]], n: int = 0) -> None:
+    def __init__(self, rules: _Settings, talks: tuple[_Conversation, ...], at: Mapping[Any, tuple[int, int, bool]], n: int = 0) -> None:
         self.rules, self.talks, self.at, self.n = rules, talks, at, n
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -115,22 +115,22 @@ class _Talks(Generator):
         """Return the process's next step: (index of a conversation, line, whether to write it)."""
         number, line, seen = self.at.get(process, (-1, 0, False))
         slot = next((i for i, talk in enumerate(self.talks) if seen and talk.number == number), -1)
-        if slot >= 0 and line + 1 == self.talks[slot].lines < LINES:
+        if slot >= 0 and line + 1 == self.talks[slot].lines < MAX_LINES:
             return slot, line + 1, True
         if slot >= 0 and line:
             return slot, line - 1, False
         slot = dice.below(len(self.talks))
         return slot, max(0, self.talks[slot].lines - 1), self.talks[slot].lines == 0
 
-    def _advance(self, slot: int, talk: _Talk, line: int, process: Any, writing: bool) -> _Talks:
-        following = _Talk(talk.number, talk.lines + writing, talk.ops + 1)
-        if following.ops >= OPS:
-            following = _Talk(max(other.number for other in self.talks) + 1)
+    def _advance(self, slot: int, talk: _Conversation, line: int, process: Any, writing: bool) -> _ConversationGenerator:
+        following = _Conversation(talk.number, talk.lines + writing, talk.ops + 1)
+        if following.ops >= OPS_PER_CONVERSATION:
+            following = _Conversation(max(other.number for other in self.talks) + 1)
         talks = (*self.talks[:slot], following, *self.talks[slot + 1 :])
         at = {other: where for other, where in self.at.items() if other != process}
         if not writing:
             at[process] = (talk.number, line, False)
-        return _Talks(self.rules, talks, at, self.n + 1)
+        return _ConversationGenerator(self.rules, talks, at, self.n + 1)
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.process not in self.at:
@@ -139,4 +139,4 @@ class _Talks(Generator):
         at = {other: where for other, where in self.at.items() if other != event.process}
         if event.type == OK and event.value["value"] is not None:
             at[event.process] = (number, line, True)
-        return _Talks(self.rules, self.talks, at, self.n)
+        return _ConversationGenerator(self.rules, self.talks, at, self.n)

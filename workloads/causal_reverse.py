@@ -12,16 +12,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Set
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import Dice
-from splitbrain.harness.generators.basic import Drawn
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload
+from splitbrain.harness.core.protocols.capabilities import Set
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import Dice
+from splitbrain.harness.core.generators.basic import Drawn
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload
 
-READ_OF = 4  # one op in this many is a read
+OPS_PER_READ = 4  # one op in this many is a read
 
 
 class CausalReverseWorkload(Workload):
@@ -43,7 +43,7 @@ class CausalReverseWorkload(Workload):
         ops = max(2, int(self.context.options.get("table", 100)))
 
         def sample_op(dice: Dice, n: int) -> Mapping[str, Any]:
-            reading = dice.below(READ_OF) == 0
+            reading = dice.below(OPS_PER_READ) == 0
             value = {"key": f"{self.context.prefix}t{n // ops}", "value": None if reading else n}
             return {"f": "read" if reading else "write", "value": value}
 

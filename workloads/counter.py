@@ -13,17 +13,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Counter
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Counter
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
-MOST = 5
-READ_OF = 5  # one in this many ops is a read
+MAX_AMOUNT = 5
+OPS_PER_READ = 5  # one in this many ops is a read
 
 
 class CounterWorkload(Workload):
@@ -33,7 +33,7 @@ class CounterWorkload(Workload):
     title: ClassVar[str] = "a counter: adds on all nodes, reads under load and at the end; no increment is lost"
     options: ClassVar[Mapping[str, Option]] = {
         "subtract": Option(False, "also add numbers below 0"),
-        "reads": Option(1 / READ_OF, "share of ops that read the counter"),
+        "reads": Option(1 / OPS_PER_READ, "share of ops that read the counter"),
     }
     read_only: ClassVar[frozenset[str]] = frozenset({"read"})
     model: ClassVar[str] = "linearizable"
@@ -50,7 +50,7 @@ class CounterWorkload(Workload):
     def load(self) -> Any:
         """Generate adds and reads without end."""
         options = self.context.options
-        return _Load(_Rules(self.context.seed, bool(options.get("subtract", False)), float(options.get("reads", 1 / READ_OF))))
+        return _Load(_Settings(self.context.seed, bool(options.get("subtract", False)), float(options.get("reads", 1 / OPS_PER_READ))))
 
     def final(self) -> Any:
         """Read the counter on every node, with retries."""
@@ -79,7 +79,7 @@ class CounterWorkload(Workload):
         return [Overlap(["add"], keys=[]), ReadAfterWrite(["add"], ["read"], keys=[], under_load=True)]
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """The constant settings."""
 
     seed: int
@@ -92,7 +92,7 @@ class _Load(Generator):
 
     __slots__ = ("n", "rules")
 
-    def __init__(self, rules: _Rules, n: int = 0) -> None:
+    def __init__(self, rules: _Settings, n: int = 0) -> None:
         self.rules, self.n = rules, n
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -101,8 +101,8 @@ class _Load(Generator):
         rules, process, dice = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n)
         following = _Load(rules, self.n + 1)
         # The default share has its own way of sampling, so that stored seeds give the same operations.
-        if dice.below(READ_OF) == 0 if rules.reads == 1 / READ_OF else dice.random() < rules.reads:
+        if dice.below(OPS_PER_READ) == 0 if rules.reads == 1 / OPS_PER_READ else dice.random() < rules.reads:
             return Op(-1, ctx.time, process, INVOKE, "read"), following
-        amount = 1 + dice.below(MOST)
+        amount = 1 + dice.below(MAX_AMOUNT)
         sign = -1 if rules.subtract and dice.below(2) else 1
         return Op(-1, ctx.time, process, INVOKE, "add", sign * amount), following

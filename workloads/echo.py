@@ -10,14 +10,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Echo
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Generator
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.workload import Completion, Workload
+from splitbrain.harness.core.protocols.capabilities import Echo
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Generator
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.protocols.workload import Completion, Workload
 
-LEAST = 5  # few are enough, since little can go wrong with an echo
+MIN_ECHOES = 5  # few are enough, since little can go wrong with an echo
 
 
 class EchoWorkload(Workload):
@@ -50,7 +50,7 @@ class EchoWorkload(Workload):
 
     def requires(self) -> list[Require]:
         """Require a few successful echoes."""
-        return [Require("echo", min_ok=LEAST)]
+        return [Require("echo", min_ok=MIN_ECHOES)]
 
     def conditions(self) -> list[WorkloadCondition]:
         """Return no conditions: a node answers by itself and keeps no state."""

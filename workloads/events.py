@@ -15,17 +15,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Counter
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Counter
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 BASE = 8  # a deposit may be counted up to seven times before its digit overflows into the next one
-DEPOSITS = 20  # 8^21 is the first power that does not fit into 64 bits
+DEPOSITS_PER_ACCOUNT = 20  # 8^21 is the first power that does not fit into 64 bits
 
 
 class EventsWorkload(Workload):
@@ -54,7 +54,7 @@ class EventsWorkload(Workload):
 
     def load(self) -> Any:
         """Generate deposits and reads without end."""
-        rules = _Rules(self.context.seed, self.context.prefix, tuple(self.context.nodes) if self.hop else ())
+        rules = _Settings(self.context.seed, self.context.prefix, tuple(self.context.nodes) if self.hop else ())
         return _Load(rules, tuple((number, 0) for number in range(self.accounts)), self.accounts)
 
     def final(self) -> Any:
@@ -73,7 +73,7 @@ class EventsWorkload(Workload):
 
     def complete(self, op: Op, answer: Any) -> Completion:
         """Return the completion. A read's value lists each deposit as often as the balance includes it."""
-        return Completion(OK, {"key": op.value["key"], "value": deposits_in(answer)} if op.f == "read" else op.value)
+        return Completion(OK, {"key": op.value["key"], "value": decode_deposits(answer)} if op.f == "read" else op.value)
 
     def judges(self) -> list[CheckerSpec]:
         """Check for lost, late, duplicate and phantom deposits."""
@@ -88,14 +88,14 @@ class EventsWorkload(Workload):
         return [Overlap(["add"]), ReadAfterWrite(["add"], ["read"], under_load=True)]
 
 
-def deposits_in(balance: int) -> Sequence[int]:
+def decode_deposits(balance: int) -> Sequence[int]:
     """Return the deposits in a balance, each as often as it is counted. A negative balance gives an element that nobody added."""
     if balance < 0:
         return [balance]
     return [n for n, digit in enumerate(reversed(f"{balance:o}")) for _ in range(int(digit))]
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """Settings shared by all operations. `nodes` are the nodes that they may go to; empty if processes stay on their own."""
 
     seed: int
@@ -108,7 +108,7 @@ class _Load(Generator):
 
     __slots__ = ("fresh", "live", "n", "rules")
 
-    def __init__(self, rules: _Rules, live: tuple[tuple[int, int], ...], fresh: int, n: int = 0) -> None:
+    def __init__(self, rules: _Settings, live: tuple[tuple[int, int], ...], fresh: int, n: int = 0) -> None:
         self.rules, self.live, self.fresh, self.n = rules, live, fresh, n
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -121,7 +121,7 @@ class _Load(Generator):
         reading, node = dice.below(2) == 0, dice.choice(rules.nodes) if rules.nodes else None
         if not reading:
             live[at] = (number, deposits + 1)
-            if deposits + 1 == DEPOSITS:
+            if deposits + 1 == DEPOSITS_PER_ACCOUNT:
                 live[at], fresh = (fresh, 0), fresh + 1
         value = {"key": f"{rules.prefix}a{number}", "value": None if reading else deposits}
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "read" if reading else "add", value, None, node)

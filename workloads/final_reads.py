@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from splitbrain.harness.generators import Generator, Thread, any_of, lift, limit, on_threads, repeat, time_limit, until_ok
+from splitbrain.harness.core.generators import Generator, Thread, any_of, lift, limit, on_threads, repeat, time_limit, until_ok
 
-TRIES = 20  # a node that refuses is retried for about 15 s (the worker backs off to a second), then it has no final read
-PHASE_S = 45.0  # below the run's own limit for its final phase, so that reads made until then are kept
+MAX_TRIES = 20  # a node that refuses is retried for about 15 s (the worker backs off to a second), then it has no final read
+FINAL_READS_LIMIT_S = 45.0  # below the run's own limit for its final phase, so that reads made until then are kept
 
 
 def on_every_node(nodes: Sequence[str], concurrency: int, ops_of: Callable[[str], Sequence[Any]]) -> Generator:
@@ -24,13 +24,13 @@ def on_every_node(nodes: Sequence[str], concurrency: int, ops_of: Callable[[str]
     work: list[list[Any]] = [[] for _ in range(threads)]
     for i, node in enumerate(nodes):
         work[i % threads].extend(ops_of(node))
-    return time_limit(PHASE_S, any_of(*(on_threads(_only(i), lift(ops)) for i, ops in enumerate(work))))
+    return time_limit(FINAL_READS_LIMIT_S, any_of(*(on_threads(_match_thread(i), lift(ops)) for i, ops in enumerate(work))))
 
 
-def insist(fields: dict[str, Any], tries: int = TRIES) -> Generator:
+def insist(fields: dict[str, Any], tries: int = MAX_TRIES) -> Generator:
     """Return a generator that retries an operation until it succeeds, at most `tries` times."""
     return until_ok(limit(tries, repeat(fields)))
 
 
-def _only(thread: int) -> Callable[[Thread], bool]:
+def _match_thread(thread: int) -> Callable[[Thread], bool]:
     return lambda other: other == thread

@@ -10,12 +10,12 @@ import inspect
 from collections.abc import Awaitable, Generator, Sequence
 from typing import Any
 
-from splitbrain.harness.capabilities import Answer, MicroOp, OpenTransaction
+from splitbrain.harness.core.protocols.capabilities import Answer, MicroOp, OpenTransaction
 
 Steps = Generator[Any, Any, Any]  # yields what a client's method returns, and is sent its (awaited) result
 
 
-def as_called(steps: Steps, result: Any = None) -> Answer[Any]:
+def run_steps(steps: Steps, result: Any = None) -> Answer[Any]:
     """Run the steps and return their result: directly with a blocking client, or as an awaitable with an asynchronous one."""
     while True:
         try:
@@ -23,16 +23,16 @@ def as_called(steps: Steps, result: Any = None) -> Answer[Any]:
         except StopIteration as end:
             return end.value
         if inspect.isawaitable(answer):
-            return _awaited(steps, answer)
+            return _resume_after(steps, answer)
         result = answer
 
 
-async def _awaited(steps: Steps, answer: Awaitable[Any]) -> Any:
-    following = as_called(steps, await answer)
+async def _resume_after(steps: Steps, answer: Awaitable[Any]) -> Any:
+    following = run_steps(steps, await answer)
     return await following if inspect.isawaitable(following) else following
 
 
-def in_transaction(client: Any, micro_ops: Sequence[MicroOp], ext: Any) -> Answer[Any]:
+def run_in_transaction(client: Any, micro_ops: Sequence[MicroOp], ext: Any) -> Answer[Any]:
     """Run the micro-ops in one transaction of an InteractiveTransactions client, and return them with the values read."""
 
     def steps(txn: OpenTransaction) -> Steps:
@@ -45,4 +45,4 @@ def in_transaction(client: Any, micro_ops: Sequence[MicroOp], ext: Any) -> Answe
                 done.append([kind, key, value])
         return done
 
-    return client.transaction(lambda txn: as_called(steps(txn)), ext=ext)
+    return client.transaction(lambda txn: run_steps(steps(txn)), ext=ext)

@@ -13,17 +13,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import InteractiveTransactions, Transactions
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import InteractiveTransactions, Transactions
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
-from splitbrain.workloads.interactive import in_transaction
+from splitbrain.workloads.interactive import run_in_transaction
 
-FINAL_KEYS, KEYS_A_READ = 2000, 20  # if a run used more keys, only the latest are read
+MAX_FINAL_KEYS, KEYS_PER_FINAL_READ = 2000, 20  # if a run used more keys, only the latest are read
 
 
 class ListAppendWorkload(Workload):
@@ -35,7 +35,7 @@ class ListAppendWorkload(Workload):
         "keys": Option(10, "live keys at a time"),
         "max_txn_length": Option(4, "maximum number of micro-ops in a transaction"),
         "max_writes_per_key": Option(32, "appends to a key before a new one replaces it"),
-        "final_txn_length": Option(KEYS_A_READ, "keys that each final read asks for"),
+        "final_txn_length": Option(KEYS_PER_FINAL_READ, "keys that each final read asks for"),
         "interactive": Option(False, "micro-ops one after the other in an open transaction, instead of all in one call"),
     }
     model: ClassVar[str] = "strict-serializable"
@@ -58,12 +58,12 @@ class ListAppendWorkload(Workload):
     def load(self) -> Any:
         """Generate transactions without end."""
         live = tuple((number, 0) for number in range(self.keys))
-        return _Txns(_Shape(self.context.seed, self.context.prefix, self.longest, self.most_writes, self.write), live, self.keys)
+        return _Txns(_Settings(self.context.seed, self.context.prefix, self.longest, self.most_writes, self.write), live, self.keys)
 
     def final(self) -> Any:
         """Read every key that was used on every node, several keys per transaction."""
-        latest = list(self.used)[-FINAL_KEYS:]
-        size = max(1, int(self.context.options.get("final_txn_length", KEYS_A_READ)))
+        latest = list(self.used)[-MAX_FINAL_KEYS:]
+        size = max(1, int(self.context.options.get("final_txn_length", KEYS_PER_FINAL_READ)))
         groups = [latest[i : i + size] for i in range(0, len(latest), size)]
 
         def reads(node: str) -> list[Generator]:
@@ -79,7 +79,7 @@ class ListAppendWorkload(Workload):
     def txn(self, client: Any, op: Op) -> Any:
         """Run the transaction, in one call or interactively."""
         if self.context.options.get("interactive"):
-            return in_transaction(client, op.value, op.ext)
+            return run_in_transaction(client, op.value, op.ext)
         return (client.txn if self.capability is Transactions else client.rw_txn)(op.value, ext=op.ext)
 
     def complete(self, op: Op, answer: Any) -> Completion:
@@ -103,7 +103,7 @@ class ListAppendWorkload(Workload):
         ]
 
 
-class _Shape:
+class _Settings:
     """Settings shared by all transactions of a run."""
 
     __slots__ = ("longest", "most_writes", "prefix", "seed", "write")
@@ -117,7 +117,7 @@ class _Txns(Generator):
 
     __slots__ = ("fresh", "live", "n", "shape")
 
-    def __init__(self, shape: _Shape, live: Sequence[tuple[int, int]], fresh: int, n: int = 0) -> None:
+    def __init__(self, shape: _Settings, live: Sequence[tuple[int, int]], fresh: int, n: int = 0) -> None:
         self.shape, self.live, self.fresh, self.n = shape, live, fresh, n
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -127,7 +127,7 @@ class _Txns(Generator):
         dice = Dice(shape.seed, self.n)
         mops: list[list[Any]] = []
         for _ in range(1 + dice.below(shape.longest)):
-            at = _halving(dice, len(live))
+            at = _sample_geometric(dice, len(live))
             number, writes = live[at]
             key = f"{shape.prefix}l{number}"
             if dice.below(2):
@@ -141,7 +141,7 @@ class _Txns(Generator):
         return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops), _Txns(shape, tuple(live), fresh, self.n + 1)
 
 
-def _halving(dice: Dice, n: int) -> int:
+def _sample_geometric(dice: Dice, n: int) -> int:
     """Return a geometrically distributed number below n: 0 half of the time, 1 a quarter, and so on."""
     bits = dice.bits()
     at = (bits & -bits).bit_length() - 1 if bits else 63  # trailing zeros

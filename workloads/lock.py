@@ -15,17 +15,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import GuardedLock, LeasedLock
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import GuardedLock, LeasedLock
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 
-OPS = 200
-CRASHES = 10  # per lock, because a crashed op stays pending for ever
-GIVES_BACK = 0.03  # share of a holder's ops
+MAX_OPS_PER_LOCK = 200
+MAX_CRASHES = 10  # per lock, because a crashed op stays pending for ever
+RELEASE_SHARE = 0.03  # share of a holder's ops
 
 
 class LockWorkload(Workload):
@@ -57,7 +57,7 @@ class LockWorkload(Workload):
 
     def _make_lock_load(self, lock: str) -> Generator:
         seed = self.context.seed * 1_000_003 + int(lock[len(self._name_lock(0)) - 1 :])
-        return _LockLoad(seed, self.use, OPS - Dice(seed).below(OPS // 2))
+        return _LockLoad(seed, self.use, MAX_OPS_PER_LOCK - Dice(seed).below(MAX_OPS_PER_LOCK // 2))
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
@@ -91,7 +91,7 @@ class _LockLoad(Generator):
         self.seed, self.use, self.left, self.crashed, self.holders = seed, use, left, crashed, holders
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
-        if not self.left or self.crashed >= CRASHES:
+        if not self.left or self.crashed >= MAX_CRASHES:
             return None, None
         if not ctx.free:
             return PENDING, self
@@ -99,7 +99,7 @@ class _LockLoad(Generator):
         assert isinstance(process, int)
         f = "acquire"
         if process in self.holders:
-            f = "release" if Dice(self.seed, self.left).random() < GIVES_BACK else "use" if self.use else "holds"
+            f = "release" if Dice(self.seed, self.left).random() < RELEASE_SHARE else "use" if self.use else "holds"
         return Op(-1, ctx.time, process, INVOKE, f), _LockLoad(self.seed, self.use, self.left - 1, self.crashed, self.holders)
 
     def update(self, ctx: Context, event: Op) -> Generator:

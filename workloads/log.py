@@ -15,19 +15,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Log, TransactionalLog
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, lift
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
-from splitbrain.workloads.final_reads import TRIES, on_every_node
-from splitbrain.workloads.interactive import Steps, as_called
+from splitbrain.harness.core.protocols.capabilities import Log, TransactionalLog
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, lift
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
+from splitbrain.workloads.final_reads import MAX_TRIES, on_every_node
+from splitbrain.workloads.interactive import Steps, run_steps
 
-AGAIN = 0.02  # fraction of ops that select a client's topics again
-LONGEST = 4  # micro-ops of a transaction
-FINAL_TOPICS = 20  # topics that one final poll asks for, if topics are replaced
+RESELECT_SHARE = 0.02  # fraction of ops that select a client's topics again
+MAX_TXN_LENGTH = 4  # micro-ops of a transaction
+TOPICS_PER_FINAL_POLL = 20  # topics that one final poll asks for, if topics are replaced
 FROM_START = {"seek_to_beginning": True}
 
 
@@ -62,16 +62,16 @@ class LogWorkload(Workload):
         """Generate sends and polls without end."""
         options, context = self.context.options, self.context
         group = f"{context.prefix}group" if options.get("subscribe") else ""
-        rules = _Rules(context.seed, f"{context.prefix}log", group, bool(options.get("txn")), self.most_writes)
+        rules = _Settings(context.seed, f"{context.prefix}log", group, bool(options.get("txn")), self.most_writes)
         return _Load(rules, tuple((number, 0) for number in range(len(self.topics))))
 
     def final(self) -> Any:
         """Poll all topics on every node, from the beginning until nothing more arrives."""
         topics = tuple(self.used)
-        size = FINAL_TOPICS if self.most_writes else len(topics)
+        size = TOPICS_PER_FINAL_POLL if self.most_writes else len(topics)
 
         def polls(node: str) -> list[Generator]:
-            return [_ToTheEnd(topics[at : at + size], node) for at in range(0, len(topics), size)]
+            return [_PollToEnd(topics[at : at + size], node) for at in range(0, len(topics), size)]
 
         return on_every_node(self.context.nodes, self.context.concurrency, polls)
 
@@ -80,7 +80,7 @@ class LogWorkload(Workload):
         if op.f in ("send", "txn"):
             self.used.update((mop[1], None) for mop in op.value if mop[0] == "send")
         if op.f == "assign":
-            return as_called(_from_start(client, op))
+            return run_steps(_assign_from_start(client, op))
         if op.f == "subscribe":
             return client.subscribe(op.value, ext=op.ext)
         if op.f == "txn":
@@ -112,18 +112,18 @@ class LogWorkload(Workload):
         return [Overlap(["send"]), ReadAfterWrite(["send"], ["poll"], keys=[], under_load=True)]
 
 
-def _from_start(client: Any, op: Op) -> Steps:
+def _assign_from_start(client: Any, op: Op) -> Steps:
     yield client.assign(op.value, ext=op.ext)
     for topic in op.value:
         yield client.seek(topic, 0)
 
 
-class _ToTheEnd(Generator):
+class _PollToEnd(Generator):
     """Polls until nothing more arrives. After a failure it starts over, because the next client has no topics assigned."""
 
     __slots__ = ("assigned", "node", "topics", "tries")
 
-    def __init__(self, topics: tuple[str, ...], node: str, tries: int = TRIES, assigned: bool = False) -> None:
+    def __init__(self, topics: tuple[str, ...], node: str, tries: int = MAX_TRIES, assigned: bool = False) -> None:
         self.topics, self.node, self.tries, self.assigned = topics, node, tries, assigned
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -137,11 +137,11 @@ class _ToTheEnd(Generator):
         if event.type == INVOKE or event.node != self.node:
             return self
         if event.type != OK:
-            return _ToTheEnd(self.topics, self.node, self.tries - 1)
-        return _ToTheEnd(self.topics, self.node, self.tries if event.f == "assign" or event.value[0][1] else 0, assigned=True)
+            return _PollToEnd(self.topics, self.node, self.tries - 1)
+        return _PollToEnd(self.topics, self.node, self.tries if event.f == "assign" or event.value[0][1] else 0, assigned=True)
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """The constant settings; `group`: the consumers' group, "" if each reads alone."""
 
     seed: int
@@ -156,20 +156,20 @@ class _Load(Generator):
 
     __slots__ = ("n", "reading", "rules", "sent")
 
-    def __init__(self, rules: _Rules, sent: tuple[tuple[int, int], ...], n: int = 0, reading: frozenset[Any] = frozenset()) -> None:
+    def __init__(self, rules: _Settings, sent: tuple[tuple[int, int], ...], n: int = 0, reading: frozenset[Any] = frozenset()) -> None:
         self.rules, self.sent, self.n, self.reading = rules, sent, n, reading
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
         if not ctx.free:
             return PENDING, self
         rules, process, dice, sent = self.rules, ctx.process_of[ctx.free[0]], Dice(self.rules.seed, self.n), list(self.sent)
-        if process not in self.reading or dice.random() < AGAIN:
+        if process not in self.reading or dice.random() < RESELECT_SHARE:
             topics = [f"{rules.prefix}{number}" for number, _ in sent]
             some = [topic for topic in topics if dice.below(2)] or [dice.choice(topics)]
             f, value, ext = ("subscribe", topics, {"group": rules.group}) if rules.group else ("assign", some, FROM_START)
             return Op(-1, ctx.time, process, INVOKE, f, value, None, None, ext), _Load(rules, self.sent, self.n + 1, self.reading)
         mops: list[list[Any]] = []
-        for _ in range(1 + dice.below(LONGEST) if rules.txn else 1):
+        for _ in range(1 + dice.below(MAX_TXN_LENGTH) if rules.txn else 1):
             if dice.below(2):
                 mops.append(["poll"])
                 continue

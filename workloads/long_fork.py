@@ -12,14 +12,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Generator
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Generator
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
-READS = 12
+READS_PER_GROUP = 12
 
 
 class LongForkWorkload(RwRegisterWorkload):
@@ -73,7 +73,7 @@ class _Load(Generator):
         keys = [f"{self.prefix}g{number}.{i}" for i in range(self.size)]
         mops: list[list[Any]] = [["w", keys[done], 1]] if done < self.size else [["r", key, None] for key in keys]
         live[at] = (number, done + 1)
-        if done + 1 == self.size + READS:
+        if done + 1 == self.size + READS_PER_GROUP:
             live[at], fresh = (fresh, 0), fresh + 1
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops)
         return op, _Load(self.prefix, self.size, tuple(live), fresh, self.n + 1)

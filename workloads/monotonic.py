@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Increments
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import Dice
-from splitbrain.harness.generators.basic import Drawn
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload
+from splitbrain.harness.core.protocols.capabilities import Increments
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import Dice
+from splitbrain.harness.core.generators.basic import Drawn
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 

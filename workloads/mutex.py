@@ -15,15 +15,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Lock
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Generator, concurrent_keys, on_threads
-from splitbrain.harness.op import FAIL, INFO, INVOKE, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Lock
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Generator, concurrent_keys, on_threads
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 
-AFTER_CRASH = 10
+OPS_AFTER_CRASH = 10
 
 
 class MutexWorkload(Workload):
@@ -104,7 +104,7 @@ class _MutexLoad(Generator):
         if event.type in (INVOKE, FAIL):  # after a refused release it still has the lock
             return self
         if event.type == INFO:
-            return _MutexLoad(min(self.left, AFTER_CRASH), self.holders - {event.process})
+            return _MutexLoad(min(self.left, OPS_AFTER_CRASH), self.holders - {event.process})
         if event.f == "acquire" and event.value is False:
             return self
         return _MutexLoad(self.left, self.holders | {event.process} if event.f == "acquire" else self.holders - {event.process})

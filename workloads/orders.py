@@ -18,22 +18,22 @@ import time
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Orders
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INFO, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Orders
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
 SECOND = 1_000_000_000
-LIVE = 5  # offers at a time
-FEW, MANY = 3, 60  # units of an offer: with few, customers compete; with many, the offer ends by time
-LASTS_S = (0.8, 1.0, 1.2)
-AFTER_NS = SECOND  # how long customers continue to order after the end
-READ_AT_ONCE, FINAL_AT_ONCE = 8, 20  # offers in one read
-CHANGEABLE = 40  # number of acknowledged orders kept for later changes
+LIVE_OFFERS = 5  # offers at a time
+FEW_UNITS, MANY_UNITS = 3, 60  # units of an offer: with few, customers compete; with many, the offer ends by time
+OFFER_DURATIONS_S = (0.8, 1.0, 1.2)
+LATE_ORDERS_NS = SECOND  # how long customers continue to order after the end
+OFFERS_PER_READ, OFFERS_PER_FINAL_READ = 8, 20  # offers in one read
+MAX_CHANGEABLE = 40  # number of acknowledged orders kept for later changes
 
 
 class OrdersWorkload(Workload):
@@ -62,12 +62,12 @@ class OrdersWorkload(Workload):
         """Generate offers, orders, changes and reads without end."""
         context = self.context
         options = {name: option.default for name, option in self.options.items()} | dict(context.options)
-        return _Customers(_Rules(context.seed, f"{context.prefix}o", float(options["reads"]), float(options["changes"])))
+        return _Customers(_Settings(context.seed, f"{context.prefix}o", float(options["reads"]), float(options["changes"])))
 
     def final(self) -> Any:
         """Read all offers on every node, with retries."""
         offers = list(self.used)
-        groups = [offers[i : i + FINAL_AT_ONCE] for i in range(0, len(offers), FINAL_AT_ONCE)]
+        groups = [offers[i : i + OFFERS_PER_FINAL_READ] for i in range(0, len(offers), OFFERS_PER_FINAL_READ)]
         context = self.context
         return on_every_node(
             context.nodes,
@@ -105,7 +105,7 @@ class OrdersWorkload(Workload):
         return [Overlap(["order"], keys=["offer"]), ReadAfterWrite(["order"], ["read"], keys=["offer", "offers"], under_load=True)]
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """Settings shared by the whole run."""
 
     seed: int
@@ -114,14 +114,14 @@ class _Rules(NamedTuple):
     changes: float
 
 
-class _Live(NamedTuple):
+class _LiveOffer(NamedTuple):
     """An offer that customers order from until the run time `until`, in nanoseconds."""
 
     offer: str
     until: int
 
 
-class _Text(NamedTuple):
+class _ChangeableOrder(NamedTuple):
     """An acknowledged order without a pending change, with the last text that was tried."""
 
     offer: str
@@ -142,12 +142,12 @@ class _Customers(Generator):
 
     def __init__(
         self,
-        rules: _Rules,
+        rules: _Settings,
         n: int = 0,
         offered: int = 0,
         opening: int = 0,
-        live: tuple[_Live, ...] = (),
-        changeable: tuple[_Text, ...] = (),
+        live: tuple[_LiveOffer, ...] = (),
+        changeable: tuple[_ChangeableOrder, ...] = (),
         unheard: tuple[tuple[str, str], ...] = (),
     ) -> None:
         self.rules, self.n, self.offered, self.opening, self.live = rules, n, offered, opening, live
@@ -164,13 +164,13 @@ class _Customers(Generator):
         live = tuple(each for each in self.live if each.until > ctx.time)
         changes: dict[str, Any] = {"n": self.n + 1, "live": live}
         sample = dice.random()
-        if len(live) + self.opening < LIVE:
-            units = dice.choice((FEW, MANY))
-            f, value = "offer", {"offer": f"{rules.prefix}{self.offered}", "units": units, "lasts": dice.choice(LASTS_S)}
+        if len(live) + self.opening < LIVE_OFFERS:
+            units = dice.choice((FEW_UNITS, MANY_UNITS))
+            f, value = "offer", {"offer": f"{rules.prefix}{self.offered}", "units": units, "lasts": dice.choice(OFFER_DURATIONS_S)}
             changes.update(offered=self.offered + 1, opening=self.opening + 1)
         elif sample < rules.reads or not (live or self.unheard):
             first = max(1, self.offered - 1)
-            f, value = "read", {"offers": [f"{rules.prefix}{(self.n * READ_AT_ONCE + i) % first}" for i in range(min(READ_AT_ONCE, first))]}
+            f, value = "read", {"offers": [f"{rules.prefix}{(self.n * OFFERS_PER_READ + i) % first}" for i in range(min(OFFERS_PER_READ, first))]}
         elif sample < rules.reads + rules.changes and self.changeable:
             offer, order, text = self.changeable[0]
             f, value = "change", {"offer": offer, "order": order, "text": text + 1}
@@ -187,10 +187,10 @@ class _Customers(Generator):
             return self
         value, succeeded = event.value, event.type == OK
         if event.f == "offer":
-            until = event.time + round(value["lasts"] * SECOND) + AFTER_NS
-            return self._replace(opening=self.opening - 1, live=(*self.live, _Live(value["offer"], until)) if succeeded else self.live)
+            until = event.time + round(value["lasts"] * SECOND) + LATE_ORDERS_NS
+            return self._replace(opening=self.opening - 1, live=(*self.live, _LiveOffer(value["offer"], until)) if succeeded else self.live)
         if event.f == "order" and event.type == INFO:
             return self._replace(unheard=(*self.unheard, (value["offer"], value["order"])))
-        if not succeeded or len(self.changeable) >= CHANGEABLE:
+        if not succeeded or len(self.changeable) >= MAX_CHANGEABLE:
             return self  # a change after one with an unknown outcome could be overtaken by it
-        return self._replace(changeable=(*self.changeable, _Text(value["offer"], value["order"], value.get("text", 0))))
+        return self._replace(changeable=(*self.changeable, _ChangeableOrder(value["offer"], value["order"], value.get("text", 0))))

@@ -14,19 +14,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Queue
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, lift, on_threads
-from splitbrain.harness.op import INFO, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Queue
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, lift, on_threads
+from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import on_every_node
-from splitbrain.workloads.register import group_size
+from splitbrain.workloads.register import choose_group_size
 
-CRASHES = 8  # per queue; each may have taken any element, so more would weaken the check
-FINAL_KEYS = 10
-MOST_LEFT = 1000  # in case a queue never becomes empty
+MAX_CRASHES = 8  # per queue; each may have taken any element, so more would weaken the check
+MAX_FINAL_KEYS = 10
+MAX_DRAIN_OPS = 1000  # in case a queue never becomes empty
 
 
 class QueueWorkload(Workload):
@@ -42,7 +42,7 @@ class QueueWorkload(Workload):
 
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
-        self.group = group_size(len(context.nodes), context.concurrency)
+        self.group = choose_group_size(len(context.nodes), context.concurrency)
         self.used: dict[str, None] = {}  # in order of first use
 
     @classmethod
@@ -70,7 +70,7 @@ class QueueWorkload(Workload):
         """Drain the latest queues on every node."""
 
         def drains(node: str) -> list[Generator]:
-            keys = list(self.used)[-FINAL_KEYS:]
+            keys = list(self.used)[-MAX_FINAL_KEYS:]
             return [until_empty({"f": self.take[0], "value": {"key": key, "value": None}, "node": node}) for key in keys]
 
         return on_every_node(self.context.nodes, self.context.concurrency, drains) if self.used else None
@@ -109,7 +109,7 @@ class _KeyLoad(Generator):
         self.workload, self.seed, self.left, self.put, self.crashed, self.empty = workload, seed, left, put, crashed, empty
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
-        if (self.left <= 0 and self.empty) or self.crashed >= CRASHES or self.left < -MOST_LEFT:
+        if (self.left <= 0 and self.empty) or self.crashed >= MAX_CRASHES or self.left < -MAX_DRAIN_OPS:
             return None, None
         if not ctx.free:
             return PENDING, self
@@ -134,7 +134,7 @@ def until_empty(fields: dict[str, Any]) -> Generator:
 class _UntilEmpty(Generator):
     __slots__ = ("fields", "tries")
 
-    def __init__(self, fields: dict[str, Any], tries: int = MOST_LEFT) -> None:
+    def __init__(self, fields: dict[str, Any], tries: int = MAX_DRAIN_OPS) -> None:
         self.fields, self.tries = fields, tries
 
     def op(self, ctx: Context) -> tuple[Any, Any]:

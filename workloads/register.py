@@ -19,25 +19,25 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import CasRegister, Register
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
-REMEMBERED = 3  # a cas expects one of the last few values: older ones are rarely still current
-CAS_OF_THREE = 2  # two of three changes are cas, as in Jepsen's register tests
-FEW_WRITES = 7  # successful writes that are required with cas=true
-CRASHES = 14  # each crashed op stays pending for ever and may double the cost of a search, so the key ends after this many
-LONG_EVERY, LONG_TIMES = 8, 8  # some keys live for seconds, so that they see a fault begin or end
-FINAL_KEYS = 100
-NOTHING_PLAYED: Mapping[int, tuple[int, int]] = {}
+RECENT_VALUES = 3  # a cas expects one of the last few values: older ones are rarely still current
+CAS_PER_THREE_CHANGES = 2  # two of three changes are cas, as in Jepsen's register tests
+MIN_WRITES_WITH_CAS = 7  # successful writes that are required with cas=true
+MAX_CRASHES = 14  # each crashed op stays pending for ever and may double the cost of a search, so the key ends after this many
+LONG_KEY_PERIOD, LONG_KEY_FACTOR = 8, 8  # some keys live for seconds, so that they see a fault begin or end
+MAX_FINAL_KEYS = 100
+NO_SCRIPT_PROGRESS: Mapping[int, tuple[int, int]] = {}
 SESSION_GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
-WEAKER = {
+WEAKER_CHECKERS = {
     "sequential": "sequential-register",
     "causal": "causal-register",
     "PRAM": "pram-register",
@@ -65,9 +65,9 @@ class RegisterWorkload(Workload):
         super().__init__(context)
         self.cas = bool(context.options.get("cas", False))
         self.hop = bool(context.options.get("hop", False))
-        self.parts = parts_of(str(context.options.get("parts", "")))
+        self.parts = parse_parts(str(context.options.get("parts", "")))
         self.ops_per_key = max(2, int(context.options.get("ops_per_key", 50)))
-        self.group = group_size(len(context.nodes), context.concurrency)
+        self.group = choose_group_size(len(context.nodes), context.concurrency)
         if len(self.parts) > self.group:  # the last parts would never run, and the test may depend on them
             problem = f"parts names {len(self.parts)} threads, and a key has only {self.group} here"
             raise UsageError(problem, way_out="about two threads a node share a key: --concurrency 2n, more --nodes, or fewer parts")
@@ -90,12 +90,12 @@ class RegisterWorkload(Workload):
     def _make_key_load(self, key: str) -> Generator:
         number = int(key[len(self._key(0)) - 1 :])
         seed = self.context.seed * 1_000_003 + number
-        long = number % LONG_EVERY == LONG_EVERY - 1 and not self.parts  # parts are short: with more keys they run more often
-        max_ops = self.ops_per_key * (LONG_TIMES if long else 1)
+        long = number % LONG_KEY_PERIOD == LONG_KEY_PERIOD - 1 and not self.parts  # parts are short: with more keys they run more often
+        max_ops = self.ops_per_key * (LONG_KEY_FACTOR if long else 1)
         ops = max_ops - Dice(seed).below(max(1, max_ops // 2))  # different lengths, so that groups do not change keys at the same time
         cast = self._assign_scripts(number, ops)
         readers = self.group // 2 if self.group > 2 else 0  # a race needs two writers
-        return _KeyLoad(_KeyRules(seed, self.cas, self.group, readers, tuple(self.context.nodes), cast), ops)
+        return _KeyLoad(_KeySettings(seed, self.cas, self.group, readers, tuple(self.context.nodes), cast), ops)
 
     def _assign_scripts(self, number: int, ops: int) -> tuple[str, ...]:
         """Return each thread's script for a key, in the letters of `parts`. Scripts rotate over keys, so each runs on every node."""
@@ -110,7 +110,7 @@ class RegisterWorkload(Workload):
 
     def final(self) -> Any:
         """Read the latest keys on every node, in order of use."""
-        latest = list(self.used)[-FINAL_KEYS:]
+        latest = list(self.used)[-MAX_FINAL_KEYS:]
 
         def reads(node: str) -> list[Generator]:
             return [insist({"f": "read", "value": {"key": key, "value": None}, "node": node}, tries=3) for key in latest]
@@ -138,11 +138,11 @@ class RegisterWorkload(Workload):
 
     def judges(self) -> list[CheckerSpec]:
         """Check linearizability per key, or the promised weaker model, and also measure staleness."""
-        return [judge_of(self.context.consistency, self.cas), CheckerSpec("staleness", informs=True)]
+        return [select_register_checker(self.context.consistency, self.cas), CheckerSpec("staleness", informs=True)]
 
     def requires(self) -> list[Require]:
         """Require successful reads and writes. With cas=true fewer writes are needed, since only one change in three is a write."""
-        return [Require("read"), Require("write", min_ok=FEW_WRITES) if self.cas else Require("write")]
+        return [Require("read"), Require("write", min_ok=MIN_WRITES_WITH_CAS) if self.cas else Require("write")]
 
     def conditions(self) -> list[WorkloadCondition]:
         """Expect reads on other nodes, and concurrent changes of a key. With cas=true the verdict depends on the latter."""
@@ -155,20 +155,20 @@ class RegisterWorkload(Workload):
         return [*conditions, FinalRead("read")]
 
 
-def judge_of(consistency: str, cas: bool = False) -> CheckerSpec:
+def select_register_checker(consistency: str, cas: bool = False) -> CheckerSpec:
     """Return the checker for a consistency model of registers."""
-    if weaker := WEAKER.get(consistency):
+    if weaker := WEAKER_CHECKERS.get(consistency):
         return CheckerSpec(weaker)
     return CheckerSpec("linearizable-register", {"model": "cas-register" if cas else "register"})
 
 
-def group_size(nodes: int, concurrency: int) -> int:
+def choose_group_size(nodes: int, concurrency: int) -> int:
     """Return the number of threads per key: about two per node, at most `concurrency`, and leaving as few idle as possible."""
     sizes = range(min(concurrency, max(2, nodes)), min(concurrency, 3 * nodes) + 1) or range(concurrency, concurrency + 1)
     return min(sizes, key=lambda size: (concurrency % size, abs(size - 2 * nodes), size))
 
 
-def parts_of(text: str) -> tuple[str, ...]:
+def parse_parts(text: str) -> tuple[str, ...]:
     """Parse the option `parts` into one script per thread. Raise UsageError if it is invalid."""
     parts = tuple(text.split(",")) if text else ()
     if not all(part and set(part) <= set("rwRW") for part in parts):
@@ -178,7 +178,7 @@ def parts_of(text: str) -> tuple[str, ...]:
     return parts
 
 
-class _KeyRules(NamedTuple):
+class _KeySettings(NamedTuple):
     """The settings of one key.
 
     The first `readers` threads of a `group` read, and the others write; if `readers` is 0, all do both. `cast`, if given, overrides that
@@ -200,19 +200,19 @@ class _KeyLoad(Generator):
 
     def __init__(
         self,
-        rules: _KeyRules,
+        rules: _KeySettings,
         left: int,
         written: int = 0,
         reads: int = 0,
         crashed: int = 0,
         recent: tuple[int, ...] = (),
-        played: Mapping[int, tuple[int, int]] = NOTHING_PLAYED,
+        played: Mapping[int, tuple[int, int]] = NO_SCRIPT_PROGRESS,
     ) -> None:
         self.rules, self.left, self.written, self.reads, self.crashed, self.recent = rules, left, written, reads, crashed, recent
         self.played = played  # thread -> (number of its ops, number of its moves)
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
-        if not self.left or self.crashed >= CRASHES:
+        if not self.left or self.crashed >= MAX_CRASHES:
             return None, None
         if not ctx.free:
             return PENDING, self
@@ -249,7 +249,7 @@ class _KeyLoad(Generator):
         value = self.written + 1
         if self.rules.cas and self.recent:
             dice = Dice(self.rules.seed, value)
-            if dice.below(3) < CAS_OF_THREE:
+            if dice.below(3) < CAS_PER_THREE_CHANGES:
                 return "cas", [dice.choice((*self.recent, self.recent[-1])), value]
         return "write", value
 
@@ -259,6 +259,6 @@ class _KeyLoad(Generator):
         if self.rules.cas and event.type == OK and event.f != "read":
             written = event.value[1] if event.f == "cas" else event.value
             return _KeyLoad(
-                self.rules, self.left, self.written, self.reads, self.crashed, (*self.recent, written)[-REMEMBERED:], self.played
+                self.rules, self.left, self.written, self.reads, self.crashed, (*self.recent, written)[-RECENT_VALUES:], self.played
             )
         return self

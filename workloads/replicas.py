@@ -14,17 +14,17 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import ReplicatedRegister
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, WorkloadCondition
-from splitbrain.harness.generators import Dice
-from splitbrain.harness.generators.basic import Drawn
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload
+from splitbrain.harness.core.protocols.capabilities import ReplicatedRegister
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
+from splitbrain.harness.core.generators import Dice
+from splitbrain.harness.core.generators.basic import Drawn
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload
 from splitbrain.workloads.final_reads import insist, on_every_node
 
-WRITES = 20
+WRITES_PER_KEY = 20
 
 
 class ReplicasWorkload(Workload):
@@ -47,7 +47,7 @@ class ReplicasWorkload(Workload):
         keys = max(1, int(self.context.options.get("keys", 3)))
 
         def write(dice: Dice, n: int) -> Mapping[str, Any]:
-            number = n // (keys * WRITES) * keys + dice.below(keys)
+            number = n // (keys * WRITES_PER_KEY) * keys + dice.below(keys)
             return {"f": "write", "value": {"key": f"{self.context.prefix}k{number}", "value": n}}
 
         return Drawn(self.context.seed, write)

@@ -12,8 +12,8 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from splitbrain.harness.capabilities import RegisterTransactions
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.harness.core.protocols.capabilities import RegisterTransactions
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.workloads.list_append import ListAppendWorkload
 
 INTERACTIVE = ListAppendWorkload.options["interactive"]

@@ -14,18 +14,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Register
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload
-from splitbrain.workloads.register import judge_of
+from splitbrain.harness.core.protocols.capabilities import Register
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.workloads.register import select_register_checker
 
-WRITERS: tuple[tuple[int, ...], ...] = ((0, 1), (2,))  # the keys that each writes, in order
-ORDERS = ((1, 0, 2), (2, 1, 0), (1, 2, 0))  # the orders in which a reader reads the keys: later writes first
-READERS = 8
+WRITER_KEYS: tuple[tuple[int, ...], ...] = ((0, 1), (2,))  # the keys that each writes, in order
+READ_ORDERS = ((1, 0, 2), (2, 1, 0), (1, 2, 0))  # the orders in which a reader reads the keys: later writes first
+READERS_PER_GROUP = 8
 
 
 class SequentialWorkload(Workload):
@@ -59,7 +59,7 @@ class SequentialWorkload(Workload):
 
     def judges(self) -> list[CheckerSpec]:
         """Check for one order of all operations on all keys."""
-        return [judge_of(self.context.consistency)]
+        return [select_register_checker(self.context.consistency)]
 
     def requires(self) -> list[Require]:
         """Require successful reads and writes. There are few writes, so fewer are needed."""
@@ -106,11 +106,11 @@ class _Load(Generator):
         at, live, fresh = self.n % len(self.live), list(self.live), self.fresh
         number, task = live[at]
         live[at] = (number, task + 1)
-        if task + 1 == len(WRITERS) + READERS:
+        if task + 1 == len(WRITER_KEYS) + READERS_PER_GROUP:
             live[at], fresh = (fresh, 0), fresh + 1
-        if task < len(WRITERS):
-            return "write", tuple(self._key(number, i) for i in WRITERS[task]), tuple(live), fresh
-        order = Dice(self.seed, self.n).choice(ORDERS)
+        if task < len(WRITER_KEYS):
+            return "write", tuple(self._key(number, i) for i in WRITER_KEYS[task]), tuple(live), fresh
+        order = Dice(self.seed, self.n).choice(READ_ORDERS)
         return "read", tuple(self._key(number, i) for i in order), tuple(live), fresh
 
     def _key(self, number: int, i: int) -> str:

@@ -13,19 +13,19 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import RemovableSet, Set
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import RemovableSet, Set
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
-SPREAD = 20  # the most recent acknowledged elements are not removed, so that a removed element has had time to reach the replicas
+REMOVAL_LAG = 20  # the most recent acknowledged elements are not removed, so that a removed element has had time to reach the replicas
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """Shares of reads and removes among the ops."""
 
     seed: int
@@ -50,7 +50,7 @@ class SetWorkload(Workload):
     def __init__(self, context: WorkloadContext) -> None:
         super().__init__(context)
         self.set_name = f"{context.prefix}set"
-        self.rules = _Rules(context.seed, float(context.options.get("reads", 0.0)), float(context.options.get("removes", 0.0)))
+        self.rules = _Settings(context.seed, float(context.options.get("reads", 0.0)), float(context.options.get("removes", 0.0)))
 
     @classmethod
     def needs(cls, options: Mapping[str, Any]) -> type:
@@ -97,7 +97,7 @@ class _Adds(Generator):
 
     __slots__ = ("acked", "added", "n", "rules")
 
-    def __init__(self, rules: _Rules, n: int = 0, added: int = 0, acked: tuple[int, ...] = ()) -> None:
+    def __init__(self, rules: _Settings, n: int = 0, added: int = 0, acked: tuple[int, ...] = ()) -> None:
         self.rules, self.n, self.added, self.acked = rules, n, added, acked
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -107,7 +107,7 @@ class _Adds(Generator):
         sample = Dice(rules.seed, self.n).random() if rules.reads or rules.removes else 1.0
         if sample < rules.reads:
             return Op(-1, ctx.time, process, INVOKE, "read"), _Adds(rules, self.n + 1, self.added, self.acked)
-        if sample < rules.reads + rules.removes and len(self.acked) > SPREAD:
+        if sample < rules.reads + rules.removes and len(self.acked) > REMOVAL_LAG:
             op = Op(-1, ctx.time, process, INVOKE, "remove", self.acked[0])
             return op, _Adds(rules, self.n + 1, self.added, self.acked[1:])
         return Op(-1, ctx.time, process, INVOKE, "add", self.added), _Adds(rules, self.n + 1, self.added + 1, self.acked)

@@ -12,15 +12,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import ElementSet
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.generators import Dice, Generator, concurrent_keys, limit, on_threads
-from splitbrain.harness.generators.basic import Drawn
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload
-from splitbrain.workloads.register import group_size
+from splitbrain.harness.core.protocols.capabilities import ElementSet
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.generators import Dice, Generator, concurrent_keys, limit, on_threads
+from splitbrain.harness.core.generators.basic import Drawn
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.workloads.register import choose_group_size
 
 
 class SetObjectWorkload(Workload):
@@ -42,7 +42,7 @@ class SetObjectWorkload(Workload):
 
     def load(self) -> Any:
         """Generate operations without end, one set per group of threads. Threads that do not fill a whole group stay idle."""
-        group = group_size(len(self.context.nodes), self.context.concurrency)
+        group = choose_group_size(len(self.context.nodes), self.context.concurrency)
         busy = self.context.concurrency // group * group
         keyed = concurrent_keys(group, lambda number: f"{self.context.prefix}set{number}", self._make_set_load)
         return on_threads(lambda t: isinstance(t, int) and t < busy, keyed)

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from typing import ClassVar
 
-from splitbrain.harness.capabilities import PriorityQueue, Stack
+from splitbrain.harness.core.protocols.capabilities import PriorityQueue, Stack
 from splitbrain.workloads.queue import QueueWorkload
 
-SPREAD = 10_007  # a prime, so that multiplying modulo it permutes the numbers below it
+MODULUS = 10_007  # a prime, so that multiplying modulo it permutes the numbers below it
 
 
 class StackWorkload(QueueWorkload):
@@ -36,4 +36,4 @@ class PriorityQueueWorkload(QueueWorkload):
 
     def value(self, n: int) -> int:
         """Return the n-th value: unique, and in scrambled order."""
-        return n * 7919 % SPREAD if n < SPREAD else n
+        return n * 7919 % MODULUS if n < MODULUS else n

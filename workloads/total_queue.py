@@ -17,16 +17,16 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import AckQueue, Queue, Result
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.errors import Indefinite
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases
-from splitbrain.harness.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import AckQueue, Queue, Result
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.errors import Indefinite
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
-from splitbrain.workloads.interactive import Steps, as_called
+from splitbrain.workloads.interactive import Steps, run_steps
 
 DELIVERY = Option("at-least-once", "what is promised", ("at-least-once", "exactly-once"))
 BACKLOG = Option(50, "elements inside, at most about so many")
@@ -106,7 +106,7 @@ class AckQueueWorkload(TotalQueueWorkload):
 
     def final(self) -> Any:
         """Acknowledge all open deliveries, whose elements other clients would not get, and then drain the queue."""
-        acks = [on_threads(_is(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.unacknowledged.items()]
+        acks = [on_threads(_match_thread(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.unacknowledged.items()]
         return phases(any_of(*acks), super().final()) if acks else super().final()
 
     def apply(self, client: Any, op: Op) -> Any:
@@ -118,7 +118,7 @@ class AckQueueWorkload(TotalQueueWorkload):
                 raise Indefinite("the element was not delivered to this client, and is delivered again")
             return client.ack(self.queue, token, ext=op.ext)
         self.unacknowledged.pop(thread, None)
-        return as_called(self._deliver(client, op, thread)) if op.f == "dequeue" else super().apply(client, op)
+        return run_steps(self._deliver(client, op, thread)) if op.f == "dequeue" else super().apply(client, op)
 
     def _deliver(self, client: Any, op: Op, thread: int) -> Steps:
         answer = yield client.dequeue(self.queue, ext=op.ext)
@@ -139,7 +139,7 @@ class AckQueueWorkload(TotalQueueWorkload):
         return Completion(value=op.value)
 
 
-def _is(thread: int) -> Any:
+def _match_thread(thread: int) -> Any:
     return lambda other: other == thread
 
 

@@ -18,21 +18,21 @@ import time
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.capabilities import Result, WatchedKeys
-from splitbrain.harness.checker_spec import CheckerSpec, Require
-from splitbrain.harness.conditions import Overlap, ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.errors import Compacted
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator, limit, phases, until_ok
-from splitbrain.harness.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.workload import Completion, Workload, WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Result, WatchedKeys
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
+from splitbrain.harness.core.errors import Compacted
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, limit, phases, until_ok
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
-from splitbrain.workloads.interactive import Steps, as_called
+from splitbrain.workloads.interactive import Steps, run_steps
 
-BACK = 50  # how many revisions further back a watch may start
-FINAL_BACK = 2000  # how many revisions the last watches cover
-FINAL_S = 3.0  # how long they wait for the last write
-LAST = "last"  # the value of the last write
+MAX_REWIND_REVISIONS = 50  # how many revisions further back a watch may start
+FINAL_WATCH_REVISIONS = 2000  # how many revisions the last watches cover
+FINAL_WATCH_S = 3.0  # how long they wait for the last write
+LAST_VALUE = "last"  # the value of the last write
 
 
 class WatchWorkload(Workload):
@@ -64,24 +64,24 @@ class WatchWorkload(Workload):
         """Generate writes and watches without end."""
         context = self.context
         keys, deletes = max(1, int(context.options.get("keys", 5))), float(context.options.get("deletes", 0.1))
-        return _Load(_Rules(context.seed, self.prefix, keys, tuple(context.nodes), context.concurrency // 2, deletes))
+        return _Load(_Settings(context.seed, self.prefix, keys, tuple(context.nodes), context.concurrency // 2, deletes))
 
     def final(self) -> Any:
         """Write once more, then run a watch on every node that must show that write."""
         if self.revisions is None:
             return None
         first, highest = self.revisions
-        value = {"from": max(first, highest - FINAL_BACK), "prefix": self.prefix, "until": LAST}
-        watches = on_every_node(self.context.nodes, self.context.concurrency, lambda node: [until_ok(limit(5, _Last(value, node)))])
-        return phases(insist({"f": "put", "value": {"key": f"{self.prefix}0", "value": LAST}}), watches)
+        value = {"from": max(first, highest - FINAL_WATCH_REVISIONS), "prefix": self.prefix, "until": LAST_VALUE}
+        watches = on_every_node(self.context.nodes, self.context.concurrency, lambda node: [until_ok(limit(5, _FinalWatch(value, node)))])
+        return phases(insist({"f": "put", "value": {"key": f"{self.prefix}0", "value": LAST_VALUE}}), watches)
 
     def apply(self, client: Any, op: Op) -> Any:
         """Perform the operation with the client."""
         if op.f != "watch":
-            return as_called(self._write(client, op))
+            return run_steps(self._write(client, op))
         stream = client.watch(self.prefix, op.value["from"])
         until = op.value.get("until")
-        seconds = FINAL_S if until else self.seconds
+        seconds = FINAL_WATCH_S if until else self.seconds
         return _collect_blocking(stream, seconds, until) if hasattr(stream, "__next__") else _collect(stream, seconds, until)
 
     def _write(self, client: Any, op: Op) -> Steps:
@@ -99,8 +99,8 @@ class WatchWorkload(Workload):
             return Completion(value=op.value)
         if isinstance(answer, Compacted):
             return Completion(FAIL, op.value, str(answer), {"compacted": answer.after})
-        if op.value.get("until") and not _has(answer, op.value["until"]):
-            return Completion(FAIL, op.value, f"the last write did not come within {FINAL_S:g} s")
+        if op.value.get("until") and not _contains_value(answer, op.value["until"]):
+            return Completion(FAIL, op.value, f"the last write did not come within {FINAL_WATCH_S:g} s")
         return Completion(value=answer)
 
     def judges(self) -> list[CheckerSpec]:
@@ -116,7 +116,7 @@ class WatchWorkload(Workload):
         return [Overlap(["watch"], ["put", "delete"], keys=[]), ReadAfterWrite(["put"], ["watch"], keys=[], under_load=True)]
 
 
-def _has(deliveries: Any, value: Any) -> bool:
+def _contains_value(deliveries: Any, value: Any) -> bool:
     events = [event for each in deliveries for event in (each if isinstance(each, list) else [each])]
     return any(event.get("value") == value for event in events)
 
@@ -129,7 +129,7 @@ async def _collect(stream: Any, seconds: float, until: Any) -> list[Any] | Compa
             stream = await stream if inspect.isawaitable(stream) else stream
             async for item in stream:
                 received += [item] if item is not None else []
-                if until is not None and item is not None and _has([item], until):
+                if until is not None and item is not None and _contains_value([item], until):
                     break
     except TimeoutError:
         pass
@@ -149,19 +149,19 @@ def _collect_blocking(stream: Iterator[Any], seconds: float, until: Any) -> list
     try:
         for item in stream:
             received += [item] if item is not None else []
-            if time.monotonic() > end or (until is not None and item is not None and _has([item], until)):
+            if time.monotonic() > end or (until is not None and item is not None and _contains_value([item], until)):
                 break
     except Compacted as error:
         return received or error
     return received
 
 
-def _compacted(event: Op) -> int | None:
+def _get_compacted_revision(event: Op) -> int | None:
     """Return the revision after which the next watch can start, if this one failed because of compaction; else None."""
     return (event.ext or {}).get("compacted") if event.type == FAIL else None
 
 
-class _Last(Generator):
+class _FinalWatch(Generator):
     """Repeats a node's final watch, and moves its start past compacted revisions."""
 
     __slots__ = ("node", "value")
@@ -173,11 +173,11 @@ class _Last(Generator):
         return Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "watch", self.value, None, self.node) if ctx.free else PENDING, self
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        after = _compacted(event)
-        return self if after is None else _Last({**self.value, "from": max(after, self.value["from"])}, self.node)
+        after = _get_compacted_revision(event)
+        return self if after is None else _FinalWatch({**self.value, "from": max(after, self.value["from"])}, self.node)
 
 
-class _Rules(NamedTuple):
+class _Settings(NamedTuple):
     """The constant settings; threads below `writers` write."""
 
     seed: int
@@ -196,7 +196,7 @@ class _Load(Generator):
 
     __slots__ = ("first", "n", "rules", "seen")
 
-    def __init__(self, rules: _Rules, n: int = 0, first: int | None = None, seen: Mapping[Any, int] | None = None) -> None:
+    def __init__(self, rules: _Settings, n: int = 0, first: int | None = None, seen: Mapping[Any, int] | None = None) -> None:
         self.rules, self.n, self.first, self.seen = rules, n, first, seen or {}
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
@@ -206,7 +206,7 @@ class _Load(Generator):
         process, following = ctx.process_of[thread], _Load(self.rules, self.n + 1, self.first, self.seen)
         watching = int(thread) >= rules.writers if rules.writers else dice.below(2) == 0
         if watching and self.first is not None:
-            back = dice.below(BACK) if dice.below(4) == 0 else 0
+            back = dice.below(MAX_REWIND_REVISIONS) if dice.below(4) == 0 else 0
             value: dict[str, Any] = {"from": max(self.first, self.seen.get(thread, 0) - back), "prefix": rules.prefix}
             return Op(-1, ctx.time, process, INVOKE, "watch", value, None, dice.choice(rules.nodes)), following
         key = f"{rules.prefix}{dice.below(rules.keys)}"
@@ -215,7 +215,7 @@ class _Load(Generator):
         return Op(-1, ctx.time, process, INVOKE, "put", {"key": key, "value": self.n}), following
 
     def update(self, ctx: Context, event: Op) -> Generator:
-        if (after := _compacted(event)) is not None and self.first is not None:
+        if (after := _get_compacted_revision(event)) is not None and self.first is not None:
             return _Load(self.rules, self.n, max(after, self.first), self.seen)
         if event.type != OK:
             return self

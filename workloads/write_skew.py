@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.generators import PENDING, Context, Dice, Generator
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.options import Option
 from splitbrain.workloads.rw_register import INTERACTIVE, RwRegisterWorkload
 
-WRITES = 20
-READS_ONLY = 4  # one transaction in this many only reads
+WRITES_PER_PAIR = 20
+TXNS_PER_READ_ONLY = 4  # one transaction in this many only reads
 
 
 class WriteSkewWorkload(RwRegisterWorkload):
@@ -56,10 +56,10 @@ class _Load(Generator):
         number, writes = live[at]
         pair = [f"{self.prefix}p{number}{side}" for side in "ab"]
         mops: list[list[Any]] = [["r", key, None] for key in pair]
-        if dice.below(READS_ONLY):
+        if dice.below(TXNS_PER_READ_ONLY):
             mops.append(["w", dice.choice(pair), writes + 1])
             live[at] = (number, writes + 1)
-            if writes + 1 == WRITES:
+            if writes + 1 == WRITES_PER_PAIR:
                 live[at], fresh = (fresh, 0), fresh + 1
         op = Op(-1, ctx.time, ctx.process_of[ctx.free[0]], INVOKE, "txn", mops)
         return op, _Load(self.seed, self.prefix, tuple(live), fresh, self.n + 1)

@@ -13,9 +13,9 @@ Source: Jepsen's bank workload.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
 
@@ -40,4 +40,4 @@ MODELS = {
     "bank": Model("strict-serializable", [CheckerSpec("bank")], own=frozenset({"transfer"}), fits=_gives_balances, reads_alone=True),
 }
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -7,17 +7,17 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts, strange
+from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 UNEXPECTED, NIL, TOTAL, NEGATIVE = "unexpected-key", "nil-balance", "wrong-total", "negative-value"
 SEVERITY = (UNEXPECTED, NIL, TOTAL, NEGATIVE)
-SKEW = ("consistent-view", "parallel-snapshot-isolation")
-RULES_OUT: dict[str, Sequence[str]] = {UNEXPECTED: (), NIL: (), TOTAL: SKEW, NEGATIVE: SKEW}
+SKEW_MODELS = ("consistent-view", "parallel-snapshot-isolation")
+RULES_OUT: dict[str, Sequence[str]] = {UNEXPECTED: (), NIL: (), TOTAL: SKEW_MODELS, NEGATIVE: SKEW_MODELS}
 
 
 class Bank:
@@ -50,13 +50,13 @@ class Bank:
         """
         outcomes = {"ok": 0, "fail": 0, "info": 0}
         reads: list[Act] = []
-        for act in acts(history):
+        for act in list_acts(history):
             if act.f == "transfer":
                 outcomes[act.outcome] += 1
             elif act.f != "read":
-                raise strange(act, f"{act.f!r} is neither `transfer` nor `read`")
+                raise make_unsupported_op_error(act, f"{act.f!r} is neither `transfer` nor `read`")
             elif act.ok:
-                reads.append(_whole(act))
+                reads.append(_validate_read(act))
         reads.sort(key=lambda read: read.ret)
         complete_reads = [read for read in reads if _total(read) is not None]
         total = self.total if self.total is not None or not complete_reads else _total(complete_reads[0])
@@ -65,7 +65,7 @@ class Bank:
         allow_negative = self.negative or not any(map(_total, complete_reads))  # with a total of 0, transfers can only create debts
         worst: dict[str, list[tuple[float, Act]]] = {}
         for read in reads:
-            if (found := first_wrong(read, self.accounts, total, allow_negative)) is not None:
+            if (found := find_read_violation(read, self.accounts, total, allow_negative)) is not None:
                 type_, severity = found
                 worst.setdefault(type_, []).append((severity, read))
                 reference = complete_reads[0] if self.total is None and complete_reads else None
@@ -96,10 +96,10 @@ class Bank:
     def _explain(self, type_: str, read: Act, total: int | None, reference: Act | None) -> Anomaly:
         ops, witness = list(read.ops), {"read": read.call, "balances": read.given, "negative": self.negative}
         if type_ == UNEXPECTED:
-            what = f"has {_listed(_unexpected(read, self.accounts or frozenset()))}, which the bank does not have"
+            what = f"has {_format_accounts(_unexpected_accounts(read, self.accounts or frozenset()))}, which the bank does not have"
             witness["accounts"] = sorted(self.accounts or ())
         elif type_ == NIL:
-            what = f"has no balance for {_listed(_nils(read))}"
+            what = f"has no balance for {_format_accounts(_null_accounts(read))}"
         elif type_ == TOTAL:
             what = f"has {_total(read)} in all, but there is {total}"
             witness["total"] = total
@@ -112,11 +112,11 @@ class Bank:
         return Anomaly(type_, f"read #{read.call}{read.place} {what}", sorted(ops), witness=witness)
 
 
-def first_wrong(read: Act, accounts: frozenset[str] | None, total: int | None, negative: bool) -> tuple[str, float] | None:
+def find_read_violation(read: Act, accounts: frozenset[str] | None, total: int | None, negative: bool) -> tuple[str, float] | None:
     """Return the first rule that the read violates and a measure of how badly, or None."""
-    if accounts is not None and (unexpected := _unexpected(read, accounts)):
+    if accounts is not None and (unexpected := _unexpected_accounts(read, accounts)):
         return UNEXPECTED, len(unexpected)
-    if nils := _nils(read):
+    if nils := _null_accounts(read):
         return NIL, len(nils)
     found = _total(read)
     if found != total and found is not None and total is not None:
@@ -125,28 +125,28 @@ def first_wrong(read: Act, accounts: frozenset[str] | None, total: int | None, n
     return (NEGATIVE, -debt) if debt and not negative else None
 
 
-def _whole(read: Act) -> Act:
+def _validate_read(read: Act) -> Act:
     if not isinstance(read.given, dict):
-        raise strange(read, f"a read of the bank gave {str(read.given)[:60]!r}, not a map from account to balance")
+        raise make_unsupported_op_error(read, f"a read of the bank gave {str(read.given)[:60]!r}, not a map from account to balance")
     for account, balance in read.given.items():
         if balance is not None and type(balance) is not int:
-            raise strange(read, f"the balance of {account} is {str(balance)[:60]!r}, not a whole number")
+            raise make_unsupported_op_error(read, f"the balance of {account} is {str(balance)[:60]!r}, not a whole number")
     return read
 
 
-def _unexpected(read: Act, accounts: Iterable[str]) -> list[str]:
+def _unexpected_accounts(read: Act, accounts: Iterable[str]) -> list[str]:
     return [account for account in read.given if account not in accounts]
 
 
-def _nils(read: Act) -> list[str]:
+def _null_accounts(read: Act) -> list[str]:
     return [account for account, balance in read.given.items() if balance is None]
 
 
 def _total(read: Act) -> int | None:
-    return None if _nils(read) else sum(read.given.values())
+    return None if _null_accounts(read) else sum(read.given.values())
 
 
-def _listed(accounts: Sequence[str]) -> str:
+def _format_accounts(accounts: Sequence[str]) -> str:
     return ", ".join(map(str, accounts[:8])) + (f" and {len(accounts) - 8} more" if len(accounts) > 8 else "")
 
 

@@ -16,9 +16,9 @@ Source: Jepsen's causal register (FaunaDB, MongoDB), which assumes that crashed 
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MEANS = {
     "causal-link": "an operation took effect without the one that it was based on",
@@ -27,4 +27,4 @@ MEANS = {
 }
 MODELS = {"causal": Model("linearizable", [CheckerSpec("causal")], own=frozenset({"read-init"}), reads=frozenset({"read-init"}))}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -12,9 +12,9 @@ Source: Jepsen's causal-reverse (YugabyteDB, CockroachDB).
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
     "causal-reverse": Model(
@@ -24,4 +24,4 @@ MODELS = {
     )
 }
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

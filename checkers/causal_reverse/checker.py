@@ -7,13 +7,13 @@ from collections.abc import Hashable, Mapping
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.acts import Act, acts_by_key, in_key, of_key, strange
-from splitbrain.checkers.findings import Findings, broken_by, unordered
-from splitbrain.checkers.transactions.txns import ident, plain, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
+from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
+from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 REVERSE, PHANTOM = "causal-reverse", "phantom-element"
 
@@ -34,19 +34,19 @@ class Rows:
         for act in acts:
             if act.f == "read":
                 if act.ok and act.given is not None and not isinstance(act.given, list):
-                    raise strange(act, f"a read gave {str(act.given)[:60]!r}, not the list of all rows")
+                    raise make_unsupported_op_error(act, f"a read gave {str(act.given)[:60]!r}, not the list of all rows")
                 self.reads += [act] if act.ok else []
             elif act.f not in ("write", "insert", "add"):
-                raise strange(act, f"{act.f!r} is neither `write` nor `read`")
+                raise make_unsupported_op_error(act, f"{act.f!r} is neither `write` nor `read`")
             elif act.outcome != FAIL:
-                element = ident(act.asked)
+                element = to_hashable(act.asked)
                 self.first.setdefault(element, act)
                 self.tries[element] += 1
                 self.done += [(act, element)] if act.ok else []
         self.done.sort(key=lambda pair: pair[0].ret)
 
 
-class Pair(NamedTuple):
+class ReversedPair(NamedTuple):
     """The insert of a row that a read has (`later`) and an earlier one that it lacks. `kind` is "process" or "realtime"."""
 
     later: Act
@@ -61,7 +61,7 @@ class CausalReverse:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with the facts "writes", "reads" and "rows" (distinct rows, summed over reads). Counts are of reads."""
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
         findings = Findings(context.expected, [PHANTOM, REVERSE])
         facts = {"writes": 0, "reads": 0, "rows": 0}
@@ -69,20 +69,20 @@ class CausalReverse:
             rows = Rows(acts)
             facts["writes"] += sum(act.f != "read" for act in acts)
             for read in rows.reads:
-                seen = dict.fromkeys(map(ident, read.given or ()))
+                seen = dict.fromkeys(map(to_hashable, read.given or ()))
                 facts["reads"] += 1
                 facts["rows"] += len(seen)
                 for element in seen:
                     if element not in rows.first or rows.first[element].call > read.ret:
-                        findings.add(PHANTOM, (), partial(_tell_phantom, key, read, element, rows.first.get(element)))
+                        findings.add(PHANTOM, (), partial(_explain_phantom, key, read, element, rows.first.get(element)))
                         break
-                if (pair := reversed_pair(read, seen, rows)) is not None:
-                    findings.add(REVERSE, broken_by(f"G-single-{pair.kind}"), partial(_tell, key, read, pair))
+                if (pair := find_reversed_pair(read, seen, rows)) is not None:
+                    findings.add(REVERSE, find_models_ruled_out(f"G-single-{pair.kind}"), partial(_explain_reversal, key, read, pair))
         unknown = "" if facts["rows"] else "no successful read has a row, so nothing was observed"
         return findings.verdict(facts, unknown)
 
 
-def reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> Pair | None:
+def find_reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> ReversedPair | None:
     """Return a reversed pair of inserts in this read, or None. The cost is O(rows in the read + completed inserts).
 
     A pair from one process is preferred, since it rules out more. Only rows that were inserted once show a process's order.
@@ -93,51 +93,51 @@ def reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> Pair 
     latest = max(has, key=lambda act: act.call)
     of_process: dict[int | str, Act] = {}
     for act in has:
-        if rows.tries[ident(act.asked)] == 1 and (act.process not in of_process or act.call > of_process[act.process].call):
+        if rows.tries[to_hashable(act.asked)] == 1 and (act.process not in of_process or act.call > of_process[act.process].call):
             of_process[act.process] = act
     found = None
     for act, element in rows.done:
         if act.ret > latest.call:
             break
         if element not in seen:
-            found = found or Pair(latest, act, "realtime")
+            found = found or ReversedPair(latest, act, "realtime")
             own = of_process.get(act.process)
             if own is not None and act.ret < own.call:
-                return Pair(own, act, "process")
+                return ReversedPair(own, act, "process")
     return found
 
 
-def _tell(key: Hashable, read: Act, pair: Pair) -> Anomaly:
+def _explain_reversal(key: Hashable, read: Act, pair: ReversedPair) -> Anomaly:
     later, missing, kind = pair
-    has, lacks = ident(later.asked), ident(missing.asked)
+    has, lacks = to_hashable(later.asked), to_hashable(missing.asked)
     who = f" by the same process {later.process}" if kind == "process" else ""
     message = (
-        f"{in_key(key)}read #{read.call}{read.place} has {show(has)} (written by #{later.call}) and lacks {show(lacks)}, whose write "
+        f"{format_key_prefix(key)}read #{read.call}{read.place} has {format_value(has)} (written by #{later.call}) and lacks {format_value(lacks)}, whose write "
         f"#{missing.call}{who} had ended at #{missing.ret}, before that one began"
     )
     ops = sorted({*read.ops, *later.ops, *missing.ops})
-    witness = {"read": read.call, "has": plain(has), "lacks": plain(lacks), "later": later.call, "earlier": missing.call}
-    return Anomaly(REVERSE, message, ops, kind=kind, key=plain(key), witness=witness)
+    witness = {"read": read.call, "has": to_json_value(has), "lacks": to_json_value(lacks), "later": later.call, "earlier": missing.call}
+    return Anomaly(REVERSE, message, ops, kind=kind, key=to_json_value(key), witness=witness)
 
 
-def _tell_phantom(key: Hashable, read: Act, element: Hashable, write: Act | None) -> Anomaly:
+def _explain_phantom(key: Hashable, read: Act, element: Hashable, write: Act | None) -> Anomaly:
     why = "no write of it can have happened" if write is None else f"its first write began later (#{write.call})"
-    message = f"{in_key(key)}read #{read.call}{read.place} has {show(element)}, but {why}"
-    return Anomaly(PHANTOM, message, read.ops, key=plain(key), witness={"read": read.call, "has": plain(element)})
+    message = f"{format_key_prefix(key)}read #{read.call}{read.place} has {format_value(element)}, but {why}"
+    return Anomaly(PHANTOM, message, read.ops, key=to_json_value(key), witness={"read": read.call, "has": to_json_value(element)})
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted read and writes show the anomaly, and no other write of the later element began earlier."""
-    acts, witness = of_key(history, anomaly.key), anomaly.witness
+    acts, witness = get_acts_of_key(history, anomaly.key), anomaly.witness
     by_call: dict[Any, Act] = {act.call: act for act in acts}
     read = by_call[witness["read"]]
-    seen = [ident(value) for value in read.given or []] if read.ok and read.f == "read" else []
-    starts = [a.call for a in acts if a.f != "read" and a.outcome != FAIL and ident(a.asked) == ident(witness["has"])]
-    if ident(witness["has"]) not in seen:
+    seen = [to_hashable(value) for value in read.given or []] if read.ok and read.f == "read" else []
+    starts = [a.call for a in acts if a.f != "read" and a.outcome != FAIL and to_hashable(a.asked) == to_hashable(witness["has"])]
+    if to_hashable(witness["has"]) not in seen:
         return False
     if anomaly.type == PHANTOM:
         return all(call > read.ret for call in starts)
     earlier, later = by_call[witness["earlier"]], by_call[witness["later"]]
-    right = earlier.ok and ident(earlier.asked) == ident(witness["lacks"]) and ident(witness["lacks"]) not in seen
+    right = earlier.ok and to_hashable(earlier.asked) == to_hashable(witness["lacks"]) and to_hashable(witness["lacks"]) not in seen
     same = earlier.process == later.process and len(starts) == 1
     return right and earlier.ret < min(starts) <= later.call and (same or anomaly.kind == "realtime")

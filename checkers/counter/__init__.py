@@ -19,9 +19,9 @@ Source: Jepsen's counter, which supports no decrements and does not compare read
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MEANS = {
     "counter-out-of-bounds": "a counter showed a value that its changes cannot give",
@@ -30,4 +30,4 @@ MEANS = {
 }
 MODELS = {"counter": Model("linearizable", [CheckerSpec("counter")], fits=lambda seen: seen.adds and seen.counts)}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

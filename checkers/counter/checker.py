@@ -8,24 +8,24 @@ from functools import partial
 from itertools import accumulate
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.acts import Act, acts_by_key, in_key, of_key, strange, whole
+from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error, require_int
 from splitbrain.checkers.final_reads import PAUSE_NS, find_final_reads, is_eventual
-from splitbrain.checkers.findings import Findings, unordered
-from splitbrain.checkers.transactions.txns import plain
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.transactions.txns import to_json_value
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.final_state import COUNTED
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL
-from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.check.final_state import COUNTER_AMOUNT
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 
 OUTSIDE, BACKWARDS, IMPOSSIBLE = "counter-out-of-bounds", "counter-went-back", "impossible-value"
 LINEARIZABLE = ("linearizable",)
 NIL = object()  # stored as the argument of a read that found no counter
 
 
-class Bounded(NamedTuple):
+class BoundedRead(NamedTuple):
     """A read with the bounds of its value."""
 
     read: Act
@@ -33,7 +33,7 @@ class Bounded(NamedTuple):
     high: int
 
 
-class Own(NamedTuple):
+class SessionCheck(NamedTuple):
     """The result of comparing a read with only its own process's ops.
 
     models, low, high  the weakest models whose bounds it violates, if any, and those bounds
@@ -64,8 +64,8 @@ class Counter:
         outside = [anomaly for anomaly in verdict.anomalies if anomaly.type != BACKWARDS]
         if outside:
             first = min(outside, key=lambda anomaly: anomaly.witness["read"])
-            adds, reads = _split(of_key(history, first.key), self.starts)
-            read, low, high = bounds(adds, [read for read in reads if read.call == first.witness["read"]])[0]
+            adds, reads = _split_adds_and_reads(get_acts_of_key(history, first.key), self.starts)
+            read, low, high = compute_bounds(adds, [read for read in reads if read.call == first.witness["read"]])[0]
             if any(act.ok and act.ret < read.call for act in (*reads, *(add for add, _ in adds))):
                 return  # an add that was lost or applied twice looks the same, and another initial value would hide it
             start = self.starts + read.given - (high if read.given > high else low)
@@ -78,34 +78,34 @@ class Counter:
         The facts are "adds" ({outcome: n}), "reads", "outside", "furthest" (the worst read's distance from its bounds), and the "lowest"
         and "highest" values read.
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
         findings = Findings(context.expected, [IMPOSSIBLE, OUTSIDE, BACKWARDS])
         outcomes = {"ok": 0, "fail": 0, "info": 0}
         values: list[int] = []
-        furthest, at_end, unknown = 0, AtEnd(COUNTED), ""
+        furthest, at_end, unknown = 0, AtEnd(COUNTER_AMOUNT), ""
         for key, acts in acts_by_key(history).items():
-            adds, reads = _split(acts, self.starts)
+            adds, reads = _split_adds_and_reads(acts, self.starts)
             for act in acts:
                 if act.f == "add":
                     outcomes[act.outcome] += 1
             ever = (sum(n for _, n in adds if n < 0), sum(n for _, n in adds if n > 0))
             possible = [read for read in reads if ever[0] <= read.given <= ever[1]]
-            own = by_process(adds, possible, ever)
-            in_bounds, found = [], bounds(adds, reads)
-            final = too_few(at_end, found, context)
+            own = check_sessions(adds, possible, ever)
+            in_bounds, found = [], compute_bounds(adds, reads)
+            final = record_final_shortfall(at_end, found, context)
             if not context.phases and not context.is_run:
-                final, undecided = _find_final(history, adds, found, context)
-                unknown = unknown or (undecided and in_key(key) + undecided)
+                final, undecided = _find_file_final_reads(history, adds, found, context)
+                unknown = unknown or (undecided and format_key_prefix(key) + undecided)
             for bounded in found:
                 value = bounded.read.given
                 values.append(value)
                 furthest = max(furthest, bounded.low - value, value - bounded.high)
                 if not ever[0] <= value <= ever[1]:
-                    findings.add(IMPOSSIBLE, (), partial(_tell, IMPOSSIBLE, key, Bounded(bounded.read, *ever), start=self.starts))
+                    findings.add(IMPOSSIBLE, (), partial(_explain_bounds, IMPOSSIBLE, key, BoundedRead(bounded.read, *ever), start=self.starts))
                 elif not bounded.low <= value <= bounded.high:
                     session_check = own[bounded.read.call]
-                    explain = _describe_final if bounded.read.call in final and is_eventual(context.expected) else _tell
+                    explain = _explain_final_read if bounded.read.call in final and is_eventual(context.expected) else _explain_bounds
                     build = partial(explain, OUTSIDE, key, bounded, session_check, self.starts)
                     findings.add(OUTSIDE, session_check.models or LINEARIZABLE, build, always=bounded.read.call in final)
                 else:
@@ -113,10 +113,10 @@ class Counter:
             for later in possible:
                 back, demands = own[later.call].back, own[later.call].demands
                 if back and demands is not None:
-                    findings.add(BACKWARDS, back, partial(_tell_pair, key, demands[0], later, demands[1], "process", self.starts))
-            for earlier, later, between in went_back(adds, in_bounds) if ever[0] == 0 else ():
+                    findings.add(BACKWARDS, back, partial(_explain_decrease, key, demands[0], later, demands[1], "process", self.starts))
+            for earlier, later, between in find_decreasing_reads(adds, in_bounds) if ever[0] == 0 else ():
                 if not own[later.call].back:
-                    findings.add(BACKWARDS, LINEARIZABLE, partial(_tell_pair, key, earlier, later, between, "realtime", self.starts))
+                    findings.add(BACKWARDS, LINEARIZABLE, partial(_explain_decrease, key, earlier, later, between, "realtime", self.starts))
         facts: dict[str, Any] = {"adds": outcomes, "reads": len(values), "outside": sum(findings.counts.values()), "furthest": furthest}
         if values:
             facts.update(lowest=min(values) + self.starts, highest=max(values) + self.starts)
@@ -128,33 +128,33 @@ class Counter:
 Adds = list[tuple[Act, int]]  # adds that may have happened, by invocation
 
 
-def _split(acts: Sequence[Act], start: int = 0) -> tuple[Adds, list[Act]]:
+def _split_adds_and_reads(acts: Sequence[Act], start: int = 0) -> tuple[Adds, list[Act]]:
     """Return the adds that may have happened, and the successful reads with their values relative to `start`."""
     adds: Adds = []
     reads = []
     for act in acts:
         if act.f == "add":
-            amount = whole(act, act.asked)
+            amount = require_int(act, act.asked)
             if act.outcome != FAIL:
                 adds.append((act, amount))
         elif act.f != "read":
-            raise strange(act, f"{act.f!r} is neither `add` nor `read`")
+            raise make_unsupported_op_error(act, f"{act.f!r} is neither `add` nor `read`")
         elif act.ok and act.given is None:  # the counter does not exist yet, so nothing has been added
             reads.append(act._replace(asked=NIL, given=0))
         elif act.ok:
-            reads.append(act._replace(given=whole(act, act.given) - start))
+            reads.append(act._replace(given=require_int(act, act.given) - start))
     return adds, reads
 
 
-def bounds(adds: Adds, reads: Sequence[Act]) -> list[Bounded]:
+def compute_bounds(adds: Adds, reads: Sequence[Act]) -> list[BoundedRead]:
     """Return each read, in order of invocation, with the bounds of its value."""
     begun = [(act.call, max(amount, 0), min(amount, 0)) for act, amount in adds]  # position, amount added, amount subtracted
     sure = sorted((act.ret, max(amount, 0), min(amount, 0)) for act, amount in adds)
-    started, ended = _sums(begun), _sums(sure)
-    return [Bounded(read, ended(read.call)[0] + started(read.ret)[1], started(read.ret)[0] + ended(read.call)[1]) for read in reads]
+    started, ended = _prefix_sums(begun), _prefix_sums(sure)
+    return [BoundedRead(read, ended(read.call)[0] + started(read.ret)[1], started(read.ret)[0] + ended(read.call)[1]) for read in reads]
 
 
-def too_few(at_end: AtEnd, found: Sequence[Bounded], context: CheckContext) -> frozenset[int]:
+def record_final_shortfall(at_end: AtEnd, found: Sequence[BoundedRead], context: CheckContext) -> frozenset[int]:
     """Record in `at_end` the least amount that each node's last final read is missing: the part that all nodes miss, and the rest.
 
     Return the invocation indices of these reads. Replicas have had time to catch up before them, so no model allows them to be wrong.
@@ -176,7 +176,7 @@ def too_few(at_end: AtEnd, found: Sequence[Bounded], context: CheckContext) -> f
     return frozenset(one.read.call for one in last.values())
 
 
-def _find_final(history: History, adds: Adds, found: Sequence[Bounded], context: CheckContext) -> tuple[frozenset[int], str]:
+def _find_file_final_reads(history: History, adds: Adds, found: Sequence[BoundedRead], context: CheckContext) -> tuple[frozenset[int], str]:
     """Return the invocation indices of a file's final reads and, if it is undecided whether the counter converged, the reason."""
     written = [act.ops[-1] for act, _ in adds]
     if final := find_final_reads(history, [one.read for one in found], written, context.expected):
@@ -191,16 +191,16 @@ def _find_final(history: History, adds: Adds, found: Sequence[Bounded], context:
     return frozenset(), f"the last read (#{last.call}) is out of bounds, but may only be stale: a final read is missing ({hint})"
 
 
-def _show(read: Act, start: int) -> str:
+def _format_read(read: Act, start: int) -> str:
     return f"null (counted as {start})" if read.asked is NIL else str(read.given + start)
 
 
-def by_process(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, Own]:
+def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, SessionCheck]:
     """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index."""
     sessions: dict[int | str, list[tuple[Act, int | None]]] = {}
     for act, amount in sorted([*adds, *((read, None) for read in reads)], key=lambda entry: entry[0].call):
         sessions.setdefault(act.process, []).append((act, amount))
-    found: dict[int, Own] = {}
+    found: dict[int, SessionCheck] = {}
     for session in sessions.values():
         # The process's subtractions and additions that are still to come.
         later = [sum(n for _, n in session if n is not None and n < 0), sum(n for _, n in session if n is not None and n > 0)]
@@ -214,13 +214,13 @@ def by_process(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[
                     done[amount > 0] += amount
                     demand = None if demand is None else (demand[0], demand[1] + amount)
                 continue
-            found[act.call] = _own(act, ever, done, later, (highest, demand) if ever[0] == 0 else (None, None))
+            found[act.call] = _check_against_session(act, ever, done, later, (highest, demand) if ever[0] == 0 else (None, None))
             highest = act if highest is None or act.given > highest.given else highest
             demand = (act, 0) if demand is None or act.given >= demand[0].given + demand[1] else demand
     return found
 
 
-def _own(read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]) -> Own:
+def _check_against_session(read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]) -> SessionCheck:
     highest, demand = before
     back: tuple[str, ...] = ()
     if highest is not None and read.given < highest.given:
@@ -229,12 +229,12 @@ def _own(read: Act, ever: tuple[int, int], done: list[int], later: list[int], be
         back = ("PRAM",)
     low, high = ever[0] + done[1], ever[1] + done[0]
     if not low <= read.given <= high:
-        return Own(("read-your-writes",), low, high, back, demand)
+        return SessionCheck(("read-your-writes",), low, high, back, demand)
     low, high = low - later[0], high - later[1]
-    return Own(() if low <= read.given <= high else ("PRAM",), low, high, back, demand)
+    return SessionCheck(() if low <= read.given <= high else ("PRAM",), low, high, back, demand)
 
 
-def _sums(steps: list[tuple[int, int, int]]) -> Callable[[int], tuple[int, int]]:
+def _prefix_sums(steps: list[tuple[int, int, int]]) -> Callable[[int], tuple[int, int]]:
     """Return a function from a position to (total added, total subtracted) by the steps before it."""
     positions = [position for position, _, _ in steps]
     ups = [0, *accumulate(up for _, up, _ in steps)]
@@ -247,7 +247,7 @@ def _sums(steps: list[tuple[int, int, int]]) -> Callable[[int], tuple[int, int]]
     return before
 
 
-def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
+def find_decreasing_reads(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
     """Return (earlier read, later read, amount certainly added in between) for each later read that is too low.
 
     All adds must be non-negative. The cost is O(n log n).
@@ -255,7 +255,7 @@ def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
     events: list[tuple[int, int, Any]] = [(act.ret, 0, (act.call, amount)) for act, amount in adds if amount]
     events += [(read.ret, 1, read) for read in reads]
     events += [(read.call, 2, read) for read in reads]
-    tracker = _Demands()
+    tracker = _MinimumTracker()
     found = []
     for _, kind, what in sorted(events, key=lambda event: event[0]):
         if kind == 0:
@@ -268,7 +268,7 @@ def went_back(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, Act, int]]:
     return found
 
 
-class _Demands:
+class _MinimumTracker:
     """Tracks the minimum that earlier reads imply for a read that begins now: their value plus the adds that certainly followed.
 
     The reads form a chain from old to new, in which each implies a higher minimum than those before it. An add that follows a read also
@@ -326,12 +326,12 @@ class _Demands:
         return at
 
 
-def _tell(type_: str, key: Hashable, bounded: Bounded, own: Own | None = None, start: int = 0) -> Anomaly:
+def _explain_bounds(type_: str, key: Hashable, bounded: BoundedRead, own: SessionCheck | None = None, start: int = 0) -> Anomaly:
     read, low, high = bounded.read, bounded.low + start, bounded.high + start
     value = read.given + start
     side = f"at most {high} can have been" if value > high else f"at least {low} must have been"
     when = "reached at any time, even counting all ops with unknown outcome" if type_ == IMPOSSIBLE else "there by then"
-    message = f"{in_key(key)}read #{read.call}{read.place} gave {_show(read, start)}, but {side} {when}"
+    message = f"{format_key_prefix(key)}read #{read.call}{read.place} gave {_format_read(read, start)}, but {side} {when}"
     if own is not None and own.models:
         least = f"at most {own.high + start}" if value > own.high + start else f"at least {own.low + start}"
         message += f"; by its own earlier ops process {read.process} must read {least}, whenever others' ops take effect"
@@ -340,27 +340,27 @@ def _tell(type_: str, key: Hashable, bounded: Bounded, own: Own | None = None, s
         message,
         read.ops,
         kind="too-high" if value > high else "too-low",
-        key=plain(key),
+        key=to_json_value(key),
         witness={"read": read.call, "value": value, "low": low, "high": high, **({"initial": start} if start else {})},
     )
 
 
-def _describe_final(type_: str, key: Hashable, bounded: Bounded, own: Own | None = None, start: int = 0) -> Anomaly:
+def _explain_final_read(type_: str, key: Hashable, bounded: BoundedRead, own: SessionCheck | None = None, start: int = 0) -> Anomaly:
     """Explain a wrong final read under a model that allows other reads to be stale."""
-    anomaly = _tell(type_, key, bounded, own, start)
+    anomaly = _explain_bounds(type_, key, bounded, own, start)
     anomaly.message += "; it counts as a final read, before which replicas must have caught up"
     return anomaly
 
 
-def _tell_pair(key: Hashable, earlier: Act, later: Act, between: int, kind: str, start: int = 0) -> Anomaly:
+def _explain_decrease(key: Hashable, earlier: Act, later: Act, between: int, kind: str, start: int = 0) -> Anomaly:
     who = f" by process {later.process} itself" if kind == "process" else ""
     added = f", and {between} more was certainly added between them{who}" if between else ""
     message = (
-        f"{in_key(key)}read #{later.call}{later.place} gave {_show(later, start)}, though read #{earlier.call}{earlier.place}, which "
-        f"ended before it began, gave {_show(earlier, start)}{added}; nothing is ever subtracted"
+        f"{format_key_prefix(key)}read #{later.call}{later.place} gave {_format_read(later, start)}, though read #{earlier.call}{earlier.place}, which "
+        f"ended before it began, gave {_format_read(earlier, start)}{added}; nothing is ever subtracted"
     )
     witness = {"earlier": earlier.call, "later": later.call, "between": between, **({"initial": start} if start else {})}
-    return Anomaly(BACKWARDS, message, earlier.ops + later.ops, kind=kind, key=plain(key), witness=witness)
+    return Anomaly(BACKWARDS, message, earlier.ops + later.ops, kind=kind, key=to_json_value(key), witness=witness)
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -384,18 +384,18 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     unsure = [act.asked for act in begun if act.ret >= read.call]
     total = sum([act.asked for act in begun])
     low, high = total - sum(n for n in unsure if n > 0), total - sum(n for n in unsure if n < 0)
-    return not low <= read.given <= high and (anomaly.rules_out == list(LINEARIZABLE) or _own_proved(anomaly, read, adds))
+    return not low <= read.given <= high and (anomaly.rules_out == list(LINEARIZABLE) or _violates_own_adds(anomaly, read, adds))
 
 
-@remembered
+@cached_parser
 def _split_acts(history: History, key: Any, initial: int) -> tuple[dict[int, Act], list[Act]]:
     """Return, for the verifier, the successful reads by invocation with null as the initial value, and the adds that did not fail."""
-    key_ops = of_key(history, key)
+    key_ops = get_acts_of_key(history, key)
     reads = {act.call: act._replace(given=initial) if act.given is None else act for act in key_ops if act.f == "read" and act.ok}
     return reads, [act for act in key_ops if act.f == "add" and act.outcome != FAIL]
 
 
-def _own_proved(anomaly: Anomaly, read: Act, adds: Sequence[Act]) -> bool:
+def _violates_own_adds(anomaly: Anomaly, read: Act, adds: Sequence[Act]) -> bool:
     """Return whether the read contradicts its own process's adds, counted one by one, under the models that the anomaly rules out."""
     own = [act for act in adds if act.process == read.process]
     must = [act for act in own if act.ret < read.call]

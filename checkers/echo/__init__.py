@@ -8,11 +8,11 @@ Source: Maelstrom's echo workload.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"echo": Model("linearizable", [CheckerSpec("echo")], own=frozenset({"echo"}), reads=frozenset({"echo"}), reads_alone=True)}
 MEANS = {"wrong-echo": "a node sent back something else than it was sent"}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

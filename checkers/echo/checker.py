@@ -5,12 +5,12 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts_by_key, in_key, of_key, strange
+from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings
-from splitbrain.checkers.transactions.txns import ident, plain, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 WRONG = "wrong-echo"
 
@@ -28,20 +28,20 @@ class Echo:
         for key, acts in acts_by_key(history).items():
             for act in acts:
                 if act.f != "echo":
-                    raise strange(act, f"{act.f!r} is not `echo`")
+                    raise make_unsupported_op_error(act, f"{act.f!r} is not `echo`")
                 sent += 1
                 returned += act.ok
-                if act.ok and ident(act.given) != ident(act.asked):
-                    findings.add(WRONG, (), partial(_tell, key, act))
+                if act.ok and to_hashable(act.given) != to_hashable(act.asked):
+                    findings.add(WRONG, (), partial(_explain, key, act))
         return findings.verdict({"sent": sent, "came_back": returned}, "" if returned else "nothing came back")
 
 
-def _tell(key: Any, act: Act) -> Anomaly:
-    message = f"{in_key(key)}#{act.call}{act.place} sent {show(act.asked)} and got {show(act.given)}"
-    return Anomaly(WRONG, message, sorted(act.ops), key=plain(key), witness={"echo": act.call})
+def _explain(key: Any, act: Act) -> Anomaly:
+    message = f"{format_key_prefix(key)}#{act.call}{act.place} sent {format_value(act.asked)} and got {format_value(act.given)}"
+    return Anomaly(WRONG, message, sorted(act.ops), key=to_json_value(key), witness={"echo": act.call})
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted op received something other than what it sent."""
-    quoted = next((act for act in of_key(history, anomaly.key) if act.call == anomaly.witness["echo"]), None)
-    return quoted is not None and quoted.ok and ident(quoted.given) != ident(quoted.asked)
+    quoted = next((act for act in get_acts_of_key(history, anomaly.key) if act.call == anomaly.witness["echo"]), None)
+    return quoted is not None and quoted.ok and to_hashable(quoted.given) != to_hashable(quoted.asked)

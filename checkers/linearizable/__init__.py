@@ -14,9 +14,9 @@ A *crashed* operation is one with an unknown outcome: it may take effect at any 
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
 
 
@@ -43,4 +43,4 @@ MODELS = {
     ),
 }
 
-__getattr__ = late(__name__, LinearizableRegister="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, LinearizableRegister="checker", verify_witness="witness")

@@ -9,18 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, ClassVar
 
-from splitbrain.checkers.conventions import NIL_HELP, of_registers
+from splitbrain.checkers.conventions import NIL_HELP, suggest_register_assumptions
 from splitbrain.checkers.linearizable.operations import READ, WRITE, Operation, thaw
 from splitbrain.checkers.linearizable.prepared import prepare
-from splitbrain.checkers.linearizable.strict import Strict
-from splitbrain.checkers.linearizable.weaker import STRICT, checker_of, judge, model_of
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.history.columns import Columns
+from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
+from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, make_weaker_checker, check_weaker_model, resolve_object_model
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
 
-class LinearizableRegister(Strict):
+class LinearizableRegister(LinearizabilityCheck):
     """Checks registers against the promised model.
 
     `model` is register, cas-register or kv; in a kv the initial value defaults to "". The other arguments are described in `options`.
@@ -54,7 +54,7 @@ class LinearizableRegister(Strict):
         self.starts = initial  # the initial value
         self.sessions = {"versions": versions, "one_order": one_order}
         if versions != "session" or one_order is not False:
-            checker_of("monotonic-reads", self.sessions, {})  # reports invalid values now
+            make_weaker_checker("monotonic-reads", self.sessions, {})  # reports invalid values now
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with one anomaly per key: at most 8, those with the smallest window first.
@@ -62,7 +62,7 @@ class LinearizableRegister(Strict):
         If a weaker model is expected, a linearizable history is valid, and any other goes to that model's checker (weaker.py).
         Facts: {"keys": n, "by_zones": n, "by_search": n}.
         """
-        model = model_of(context.expected)
+        model = resolve_object_model(context.expected)
         options = {
             "register": self.model,
             "keyed": self.keyed,
@@ -70,22 +70,22 @@ class LinearizableRegister(Strict):
             "failed_cas": self.failed_cas,
             "nil": self.nil,
         }
-        weaker = None if model in STRICT else checker_of(model, self.sessions, options)
+        weaker = None if model in STRICT_MODELS else make_weaker_checker(model, self.sessions, options)
         verdict = self.check_linearizable(history)
-        if model in STRICT or verdict.valid is True:
+        if model in STRICT_MODELS or verdict.valid is True:
             return verdict
-        return judge(weaker, model, history, context, verdict)
+        return check_weaker_model(weaker, model, history, context, verdict)
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
-        return of_registers(history, verdict, thaw(self.initial), self.nil)
+        return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
     @staticmethod
     def compile_kernels(columns: Columns) -> None:
         """Compile the kernels by checking a small history."""
         from splitbrain.checkers.linearizable.compiled import compiled_search
-        from splitbrain.checkers.linearizable.fast import sift
+        from splitbrain.checkers.linearizable.fast import prefilter_registers
 
-        sift(columns)
+        prefilter_registers(columns)
         write, read = (Operation(f, 1, None, call, call + 1, call, call + 1, 0) for f, call in ((WRITE, 0), (READ, 2)))
         compiled_search([write, read], prepare([write, read]), None, 10)

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, NOT, READ, WRITE, Operation
-from splitbrain.checkers.linearizable.prepared import BEAMS, FEW, LOST, OutOfBudget, Prepared, Stuck, last_asked
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, FAILED_CAS, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.prepared import BEAM_WIDTHS, MAX_CRASHED_FOR_DIRECT_SEARCH, UNNEEDED, OutOfBudget, Prepared, Stuck, find_last_needed
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-MOST = 62  # for the counters of all kinds of crashed ops together
-SPEED = 30  # compiled code is this many times faster than Python
-NUMBER = {READ: 0, WRITE: 1, HELD: 1, CAS: 2, NOT: 3}  # the function codes of frontier.py
+MAX_COUNTER_BITS = 62  # for the counters of all kinds of crashed ops together
+SPEEDUP = 30  # compiled code is this many times faster than Python
+FUNCTION_CODES = {READ: 0, WRITE: 1, HELD: 1, CAS: 2, FAILED_CAS: 3}  # the function codes of frontier.py
 
 
 class Arrays(NamedTuple):
@@ -39,16 +39,16 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
     shift = [0]
     for kind in range(len(kinds)):  # each count gets the bits it needs, plus a guard bit for comparisons
         shift.append(shift[-1] + crashed.count(kind).bit_length() + 1)
-    if any(op.f == APPEND for op in operations) or shift[-1] > MOST:
+    if any(op.f == APPEND for op in operations) or shift[-1] > MAX_COUNTER_BITS:
         return False, None
-    arrays = _arrays(operations, prepared, initial)
+    arrays = _build_arrays(operations, prepared, initial)
     if arrays is None:
         return False, None
     import numpy as np
 
     from splitbrain.checkers.linearizable.frontier import SPENT, STUCK, explore
 
-    budget_left = SPEED * budget
+    budget_left = SPEEDUP * budget
 
     def run(offsets: Sequence[int], beam: int) -> tuple[int, int, bool, Any]:
         nonlocal budget_left
@@ -60,14 +60,14 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
         return answer, event, bool(truncated), states
 
     def stuck_at(event: int, states: Any) -> Stuck:
-        return _stuck(prepared, event, [*arrays.values, LOST], states)
+        return _build_stuck(prepared, event, [*arrays.values, UNNEEDED], states)
 
-    if len(crashed) > FEW:
+    if len(crashed) > MAX_CRASHED_FOR_DIRECT_SEARCH:
         # Without counter fields, crashed ops are never used up. If even that gets stuck, there is no linearization.
         answer, event, _, states = run([0] * len(shift), 0)
         if answer == STUCK:
             return True, stuck_at(event, states)
-        for beam in BEAMS:
+        for beam in BEAM_WIDTHS:
             answer, event, truncated, states = run(shift, beam)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
             if answer != STUCK or not truncated:
@@ -76,7 +76,7 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
     return True, stuck_at(event, states) if answer == STUCK else None
 
 
-def _stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> Stuck:
+def _build_stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> Stuck:
     """Return the `Stuck` record for an event. The pending operations are recovered by replaying the events before it."""
     live, kinds, events = prepared
     pending: dict[int, Operation] = {}
@@ -93,11 +93,11 @@ def _stuck(prepared: Prepared, event: int, values: list[Any], states: Any) -> St
     return Stuck(op, possible[:10], [*pending.values(), *(crashed_kinds[kind] for kind in sorted(crashed_kinds))])
 
 
-def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -> Arrays | None:
+def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -> Arrays | None:
     """Convert the operations to arrays. Return None if more operations are pending at once than a mask has bits."""
     import numpy as np
 
-    from splitbrain.checkers.linearizable.frontier import CALL, CRASH, RETURN, SLOTS
+    from splitbrain.checkers.linearizable.frontier import CALL, CRASH, RETURN, MAX_PENDING
 
     live, kinds, events = prepared
     numbers: dict[Any, int] = {initial: 0}
@@ -106,14 +106,14 @@ def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -
         if op.f == CAS:
             numbers.setdefault(op.b, len(numbers))
     last = np.full(len(numbers), -1, np.int64)
-    for value, until in last_asked(operations).items():
+    for value, until in find_last_needed(operations).items():
         if value in numbers:
             last[numbers[value]] = until
     classes: dict[tuple[str, Any, Any], int] = {}
     rows = np.zeros((len(live), 6), np.int64)
     lines = np.zeros((len(events), 3), np.int64)
     # Each pending op holds a slot, its bit in the masks, from its call to its return.
-    free, slot = list(range(SLOTS))[::-1], 0
+    free, slot = list(range(MAX_PENDING))[::-1], 0
     for line, (now, is_return, at) in enumerate(events):
         if at < 0:
             lines[line] = CRASH, -at - 1, now
@@ -127,8 +127,8 @@ def _arrays(operations: Sequence[Operation], prepared: Prepared, initial: Any) -
             return None
         slot = free.pop()
         b = numbers[op.b] if op.f == CAS else 0
-        rows[at] = NUMBER[op.f], numbers[op.a], b, slot, classes.setdefault((op.f, op.a, op.b), len(classes)), op.ret
+        rows[at] = FUNCTION_CODES[op.f], numbers[op.a], b, slot, classes.setdefault((op.f, op.a, op.b), len(classes)), op.ret
     crashed = np.zeros((len(kinds), 3), np.int64)
     for kind, op in enumerate(kinds):
-        crashed[kind] = NUMBER[op.f], numbers[op.a], numbers[op.b] if op.f == CAS else 0
+        crashed[kind] = FUNCTION_CODES[op.f], numbers[op.a], numbers[op.b] if op.f == CAS else 0
     return Arrays(lines, rows, last, crashed, 0, list(numbers))

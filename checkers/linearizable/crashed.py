@@ -25,10 +25,10 @@ from typing import Any
 from splitbrain.checkers.linearizable.operations import CAS, WRITE, Operation
 
 Uses = int  # crashed ops used, in fields of `width` bits: first the sums that are compared, then the count of each kind
-EXACT = 6  # with more kinds of cas to one value, each kind is compared separately, which prunes less
+MAX_GROUPED_CAS_KINDS = 6  # with more kinds of cas to one value, each kind is compared separately, which prunes less
 
 
-class Crashed:
+class CrashedOps:
     """The kinds of crashed operations of one search, and the layout of their counters in a `Uses` integer.
 
     available     kind -> how many have been invoked so far
@@ -68,7 +68,7 @@ class Crashed:
         grouped: set[int] = set()
         for value, write in self.writes:
             cas = [kind for (_, new), kind in self.cas_of.items() if new == value]
-            if cas and len(cas) <= EXACT:
+            if cas and len(cas) <= MAX_GROUPED_CAS_KINDS:
                 # Hall's condition: the write together with each subset of the cas to the same value.
                 sets += [(write, *subset) for size in range(len(cas) + 1) for subset in combinations(cas, size)]
                 grouped.update([write, *cas])
@@ -79,9 +79,9 @@ class Crashed:
         counts, field = used >> self.counts_shift, (1 << self.width) - 1
         return [(counts >> kind * self.width) & field < count for kind, count in enumerate(self.available)]
 
-    def new_table(self) -> Table:
+    def new_table(self) -> ConfigTable:
         """Return an empty table of configurations."""
-        return Table(self)
+        return ConfigTable(self)
 
     def may_need(self, value: Any, strings: bool) -> bool:
         """Return whether a crashed operation may depend on the register holding this value."""
@@ -119,10 +119,10 @@ class Crashed:
         return found
 
 
-class Table:
+class ConfigTable:
     """A set of configurations (state, applied, satisfied, used) in which none subsumes another one with the same state."""
 
-    def __init__(self, crashed: Crashed) -> None:
+    def __init__(self, crashed: CrashedOps) -> None:
         self.crashed = crashed
         self.by_state: dict[Any, list[tuple[Any, int, int, Uses]]] = {}
 

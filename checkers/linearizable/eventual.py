@@ -11,11 +11,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.checkers.conventions import noted
-from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, by_key, freeze, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.conventions import apply_nil_option
+from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, operations_by_key, freeze, show
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
 UNDECIDED = "this checker cannot decide whether it is eventual-consistency"
 
@@ -34,10 +34,10 @@ class EventualRegister:
         start = next((phase.start for phase in context.phases if phase.name == "final"), None)
         if start is None or self.options["register"] == "kv":
             return Verdict("unknown", reason=f"it is not shown to be linearizable, and without a run's final reads {UNDECIDED}")
-        history = noted(history, self.options["nil"])
+        history = apply_nil_option(history, self.options["nil"])
         final_calls = {op.index: op.node for op in history.ops if op.time >= start}
         converged = 0
-        for key, operations in by_key(history, self.options["keyed"], "nothing", self.options["register"]).items():
+        for key, operations in operations_by_key(history, self.options["keyed"], "nothing", self.options["register"]).items():
             # Operations are in order of invocation, so each node's last final read remains.
             final = list({final_calls[op.call]: op for op in operations if op.f == READ and op.call in final_calls}.values())
             if obstacle := self._find_unwritten(operations) or self._find_unconverged(operations, final):

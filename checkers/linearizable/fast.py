@@ -12,18 +12,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from splitbrain.harness.compiled.threads import both, in_parts
-from splitbrain.harness.history.columns import Columns
+from splitbrain.harness.compiled.parallel import run_both, run_in_parts
+from splitbrain.harness.history.arrays.columns import Columns
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
-MOST = 1 << 31  # so that a position and a key fit into one 64-bit integer
-GROUP = 1 << 16  # keys are checked in parallel, in groups of about this many lines, whose tables fit a core's cache
+MAX_LINES = 1 << 31  # so that a position and a key fit into one 64-bit integer
+GROUP_LINES = 1 << 16  # keys are checked in parallel, in groups of about this many lines, whose tables fit a core's cache
 
 
-class Sifted(NamedTuple):
+class Prefiltered(NamedTuple):
     """The result of the prefilter.
 
     keys      the number of keys with relevant operations
@@ -38,7 +38,7 @@ class Sifted(NamedTuple):
     ops: NDArray[np.int64]
 
 
-class _Group(NamedTuple):
+class _GroupResult(NamedTuple):
     """The result for one group of keys. `keys` and `observed` are as in `Prefiltered`; `begun` has the invocations of conflicting ops."""
 
     keys: int
@@ -46,19 +46,19 @@ class _Group(NamedTuple):
     begun: NDArray[np.int64]
 
 
-def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
+def prefilter_registers(columns: Columns, keyed: str = "auto") -> Prefiltered | None:
     """Find the keys that are not linearizable. Return None if the plain checker must decide. Registers are assumed to start as null."""
     import numpy as np
 
     from splitbrain.checkers.linearizable.kernels import count_calls, gather
 
     count = len(columns.kind)
-    if count >= MOST or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _keys_are_plain(columns, keyed):
+    if count >= MAX_LINES or not set(columns.fs) <= {"read", "write"} or columns.result.any() or not _has_plain_keys(columns, keyed):
         return None
     # There are 2**bits groups, and the low bits of a key's number select its group.
-    bits = max(1, min(columns.keys, count // GROUP)).bit_length() - 1
+    bits = max(1, min(columns.keys, count // GROUP_LINES)).bit_length() - 1
     calls = np.zeros(1 << bits, np.int64)
-    partner, _ = both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls), count)
+    partner, _ = run_both(columns.pair, lambda: count_calls(columns.kind, columns.key, calls), count)
     if partner is None:
         return None
     # `ops` has one array per field (call, ret, key, value, null, write). Group n occupies begins[n]:ends[n] of each.
@@ -67,11 +67,11 @@ def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
     writing = columns.fs.index("write") if "write" in columns.fs else -1
     gather(columns.kind, columns.f, writing, columns.key, columns.value, columns.null, partner, bits, ends, *ops)
 
-    def check_groups(low: int, high: int) -> list[_Group | None]:
+    def check_groups(low: int, high: int) -> list[_GroupResult | None]:
         groups = range(*np.searchsorted(begins, (low, high)))
-        return [_judged((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
+        return [_check_group((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
 
-    results = [group for part in in_parts(check_groups, int(calls.sum())) for group in part]
+    results = [group for part in run_in_parts(check_groups, int(calls.sum())) for group in part]
     found = [group for group in results if group is not None]
     if len(found) < len(results) or not found:
         return None
@@ -79,17 +79,17 @@ def sift(columns: Columns, keyed: str = "auto") -> Sifted | None:
     done = partner[begun]
     witness_ops = np.sort(np.concatenate((begun, done[done >= 0])))
     bad = np.flatnonzero(np.bincount(columns.key[begun]))
-    return Sifted(sum(group.keys for group in found), bad, any(group.observed for group in found), witness_ops)
+    return Prefiltered(sum(group.keys for group in found), bad, any(group.observed for group in found), witness_ops)
 
 
-def _judged(
+def _check_group(
     keys: int, call: NDArray[np.int64], ret: NDArray[np.int64], key: NDArray[np.int64], value: NDArray[np.int64],
     null: NDArray[np.bool_], write: NDArray[np.bool_],
-) -> _Group | None:  # fmt: skip
+) -> _GroupResult | None:  # fmt: skip
     """Check the operations of one group, whose keys are numbered below `keys`. Return None if they are unusual."""
     import numpy as np
 
-    from splitbrain.checkers.linearizable.kernels import clusters
+    from splitbrain.checkers.linearizable.kernels import compute_zones
 
     writes = int(np.count_nonzero(write))
     max_zones = writes + keys
@@ -97,15 +97,15 @@ def _judged(
     forward = np.empty(max_zones, np.bool_)
     table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int32)
     of_zone, of_op, wrong = np.empty(max_zones, np.int64), np.empty(len(call), np.int64), np.zeros(max_zones + 1, np.bool_)
-    zones = clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
+    zones = compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
     if zones < 0:
         return None
-    wrong[of_zone[_compare(low[:zones], high[:zones], forward[:zones], of_key[:zones])]] = True
+    wrong[of_zone[_find_conflicting_zones(low[:zones], high[:zones], forward[:zones], of_key[:zones])]] = True
     wrong[-1] = True  # reads of values that were never written have cluster -1
-    return _Group(int(np.count_nonzero(np.bincount(key))), writes < len(call), call[wrong[of_op]])
+    return _GroupResult(int(np.count_nonzero(np.bincount(key))), writes < len(call), call[wrong[of_op]])
 
 
-def _keys_are_plain(columns: Columns, keyed: str) -> bool:
+def _has_plain_keys(columns: Columns, keyed: str) -> bool:
     """Return whether the columns have the same keys as the general reader would find."""
     if not columns.pairs:
         return keyed == "auto"
@@ -114,7 +114,7 @@ def _keys_are_plain(columns: Columns, keyed: str) -> bool:
     return bool(read_calls.any() and columns.null[read_calls].all())
 
 
-def _compare(low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]) -> NDArray[np.int64]:
+def _find_conflicting_zones(low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]) -> NDArray[np.int64]:
     """Return the zones that conflict: overlapping forward zones of a key, and backward zones with the forward zone around them."""
     import numpy as np
 

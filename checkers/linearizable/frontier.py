@@ -46,10 +46,10 @@ from splitbrain.harness.compiled.kernels import njit
 READ, WRITE, CAS, NOT = 0, 1, 2, 3
 CALL, RETURN, CRASH = 0, 1, 2
 FOUND, STUCK, SPENT = 0, 1, 2  # results: there is a linearization, there is none, the budget ran out
-SLOTS = 62  # bits of a mask
-STATE, ACTED, CONTENT, USED, NEXT, ALIVE = 0, 1, 2, 3, 4, 5  # columns of a configuration
+MAX_PENDING = 62  # bits of a mask
+STATE, APPLIED, SATISFIED, USED, NEXT, ALIVE = 0, 1, 2, 3, 4, 5  # columns of a configuration
 F, A, B, SLOT, CLASS, RET = 0, 1, 2, 3, 4, 5  # columns of an op
-SIZE, CUT = 0, 1  # entries of a table's `meta`: the number of rows, and whether the beam limit dropped a configuration
+SIZE, TRUNCATED = 0, 1  # entries of a table's `meta`: the number of rows, and whether the beam limit dropped a configuration
 # The kernels pass plain numbers and whole arrays, because slicing a row out of an array costs as much as all the work on that row.
 
 
@@ -60,7 +60,7 @@ def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # t
     at = heads[state]
     while at >= 0:
         following = rows[at, NEXT]
-        row_satisfied, row_applied, row_used = rows[at, CONTENT], rows[at, ACTED], rows[at, USED]
+        row_satisfied, row_applied, row_used = rows[at, SATISFIED], rows[at, APPLIED], rows[at, USED]
         # `guard` has the top bit of each counter. All survive the subtraction exactly if no subtracted counter is larger.
         if satisfied & ~row_satisfied == 0 and row_applied & ~applied == 0 and ((used | guard) - row_used) & guard == guard:
             return
@@ -76,17 +76,17 @@ def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # t
             before = at
         at = following
     if beam > 0 and kept >= beam:
-        meta[CUT] = 1
+        meta[TRUNCATED] = 1
         return
     size = meta[SIZE]
-    rows[size, STATE], rows[size, ACTED], rows[size, CONTENT], rows[size, USED] = state, applied, satisfied, used
+    rows[size, STATE], rows[size, APPLIED], rows[size, SATISFIED], rows[size, USED] = state, applied, satisfied, used
     rows[size, NEXT], rows[size, ALIVE] = heads[state], 1
     heads[state] = size
     meta[SIZE] = size + 1
 
 
 @njit(cache=True, nogil=True)
-def _room(rows, meta, more):  # type: ignore[no-untyped-def]
+def _reserve(rows, meta, more):  # type: ignore[no-untyped-def]
     """Return the rows, copied into a larger array if there is no room for `more` new ones."""
     size = meta[SIZE]
     if size + more <= len(rows):
@@ -106,7 +106,7 @@ def _clear(heads, rows, meta):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def _call(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_pending(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as pending. Return the new number of pending writes and cas."""
     f, a = ops[at, F], ops[at, A]
     if f == READ:
@@ -131,7 +131,7 @@ def _call(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-
 
 
 @njit(cache=True, nogil=True)
-def _returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
+def _mark_returned(ops, at, bit, match, waits, same, pending, count):  # type: ignore[no-untyped-def]
     """Mark an operation as returned. Return the new number of pending writes and cas."""
     f, a = ops[at, F], ops[at, A]
     if f == READ:
@@ -173,7 +173,7 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
 
 
 @njit(cache=True, nogil=True)
-def _useful(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
+def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
     """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
     A write of the current value is useful only because pending writes (`unseen`) may go unobserved right before it.
@@ -192,14 +192,14 @@ def _useful(state, applied, satisfied, used, k, unseen, shift, crashed, availabl
 
 
 @njit(cache=True, nogil=True)
-def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
+def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
             leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
     """Add all successors of reached row `done`: each applies one more pending or crashed operation.
 
     `target` is the returning operation. `unseen` is the mask of all pending writes, which may take effect unobserved right before another
     write.
     """
-    state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, ACTED], rows_r[done, CONTENT], rows_r[done, USED]
+    state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, APPLIED], rows_r[done, SATISFIED], rows_r[done, USED]
     was_satisfied = satisfied & bit != 0
     for p in range(count):
         at = pending[p]
@@ -221,7 +221,7 @@ def _follow(done, turn, target, now, bit, unseen, guard, beam, shift, last, matc
             _enter(to, applied | op_bit, satisfied | unseen, used, was_satisfied, now, bit, guard, beam, last, match, same,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
     for k in range(len(crashed)):
-        to = _useful(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
+        to = _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
         if to >= 0:
             new_used = used + (np.int64(1) << shift[k]) if shift[k + 1] > shift[k] else used
             new_satisfied = satisfied | unseen if crashed[k, F] == WRITE else satisfied
@@ -257,37 +257,37 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
             continue
         bit = np.int64(1) << ops[at, SLOT]
         if events[e, 0] == CALL:
-            count = _call(ops, at, bit, match, waits, same, pending, count)
+            count = _mark_pending(ops, at, bit, match, waits, same, pending, count)
             continue
         unseen = np.int64(0)
         for p in range(count):
             if ops[pending[p], F] == WRITE:
                 unseen |= np.int64(1) << ops[pending[p], SLOT]
-        rows_r, rows_a = _room(rows_r, meta_r, width), _room(rows_a, meta_a, width)
+        rows_r, rows_a = _reserve(rows_r, meta_r, width), _reserve(rows_a, meta_a, width)
         for i in range(width):
             if front[i, ALIVE] == 1:
-                _enter(front[i, STATE], front[i, ACTED], front[i, CONTENT], front[i, USED], False, now, bit, guard, beam,
+                _enter(front[i, STATE], front[i, APPLIED], front[i, SATISFIED], front[i, USED], False, now, bit, guard, beam,
                        last, match, same, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
         # The reached table is also the work queue: expanding a row appends its successors.
         done = 0
         while done < meta_r[SIZE]:
-            read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, CONTENT] & bit
+            read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, SATISFIED] & bit
             if rows_r[done, ALIVE] == 1 and not read_is_done:
-                rows_r, rows_a = _room(rows_r, meta_r, count + kinds), _room(rows_a, meta_a, count + kinds)
+                rows_r, rows_a = _reserve(rows_r, meta_r, count + kinds), _reserve(rows_a, meta_a, count + kinds)
                 spent += 1
                 if spent > budget:
-                    return SPENT, e, spent, meta_r[CUT] + meta_a[CUT], states
-                _follow(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
+                    return SPENT, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
+                _expand(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
                         tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             done += 1
         if meta_a[SIZE] == 0:
             for i in range(width):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1
-            return STUCK, e, spent, meta_r[CUT] + meta_a[CUT], states
+            return STUCK, e, spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states
         # The arrived configurations are the new frontier.
         width = meta_a[SIZE]
         front = rows_a[:width].copy()
         _clear(heads_r, rows_r, meta_r)
         _clear(heads_a, rows_a, meta_a)
-        count = _returned(ops, at, bit, match, waits, same, pending, count)
-    return FOUND, len(events), spent, meta_r[CUT] + meta_a[CUT], states
+        count = _mark_returned(ops, at, bit, match, waits, same, pending, count)
+    return FOUND, len(events), spent, meta_r[TRUNCATED] + meta_a[TRUNCATED], states

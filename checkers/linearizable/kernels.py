@@ -46,7 +46,7 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
+def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
     """Return the slot of (key, value) in an open-addressing hash table, or the free slot where it belongs.
 
     `table` holds row numbers of `of_key` and `of_value`, or -1 in a free slot. Its size is a power of two.
@@ -60,7 +60,7 @@ def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def clusters(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
+def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
     """Compute the zones of all values that were observed or acknowledged. Return their number, or -1 if a write is null or a duplicate.
 
     The first six arguments are the output of `gather`. Clusters are numbered in the order of their `writes` writes, followed by one cluster
@@ -81,7 +81,7 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
     for i in range(len(call)):
         if write[i]:
             of_key[c], of_value[c] = key[i], value[i]
-            place = slot(table, key[i], value[i], of_key, of_value)
+            place = find_slot(table, key[i], value[i], of_key, of_value)
             if null[i] or table[place] >= 0:
                 return -1
             table[place] = c
@@ -92,7 +92,7 @@ def clusters(call, ret, key, value, null, write, writes, table, keys, low, high,
         if not write[i]:
             c = writes + key[i]
             if not null[i]:
-                c = table[slot(table, key[i], value[i], of_key, of_value)]
+                c = table[find_slot(table, key[i], value[i], of_key, of_value)]
             of_op[i] = c
             if c < 0 or ret[i] < begin[c]:
                 if c >= 0:

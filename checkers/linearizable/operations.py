@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import keyed_by_tuples, refuse_missing_keys
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, OK, Op
+from splitbrain.harness.history.keys import is_keyed_by_tuples, check_all_have_keys
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, OK, Op
 
 INFINITY = 1 << 62
-LATER = INFINITY - 1  # it returned, but after the examined part of the history
-READ, WRITE, CAS, APPEND, NOT, HELD = "read", "write", "cas", "append", "not", "held"
-ASKING = frozenset({"read", "get"})  # operations that request a value
+AFTER_WINDOW = INFINITY - 1  # it returned, but after the examined part of the history
+READ, WRITE, CAS, APPEND, FAILED_CAS, HELD = "read", "write", "cas", "append", "not", "held"
+QUERY_FUNCTIONS = frozenset({"read", "get"})  # operations that request a value
 _NAMES = {"read": READ, "write": WRITE, "cas": CAS, "get": READ, "put": WRITE, "append": APPEND}
 
 
@@ -43,7 +43,7 @@ class Operation(NamedTuple):
 
     @property
     def crashed(self) -> bool:
-        return self.ret >= LATER
+        return self.ret >= AFTER_WINDOW
 
     def text(self) -> str:
         """Return a description such as `process 3 wrote 7 (#12-#15)`."""
@@ -56,9 +56,9 @@ class Operation(NamedTuple):
             CAS: f"changed {show(self.a)} to {show(self.b)}",
             APPEND: f"appended {show(self.a)}",
             HELD: f"read {show(self.a)}",
-            NOT: f"failed to change {show(self.a)}",
+            FAILED_CAS: f"failed to change {show(self.a)}",
         }[self.f]
-        until = ", still pending then" if self.ret == LATER else ", outcome unknown" if self.crashed else ""
+        until = ", still pending then" if self.ret == AFTER_WINDOW else ", outcome unknown" if self.crashed else ""
         return f"process {self.process} {what} ({where}{until})"
 
     @property
@@ -92,25 +92,25 @@ def thaw(value: Any) -> Any:
     return {key: thaw(item) for key, item in items} if kind == "{" else items[0]
 
 
-@remembered
-def by_key(history: History, keyed: str, failed_cas: str, model: str) -> dict[Any, list[Operation]]:
+@cached_parser
+def operations_by_key(history: History, keyed: str, failed_cas: str, model: str) -> dict[Any, list[Operation]]:
     """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
     Reads without a result are dropped. So are failed operations, which had no effect, except for a failed cas if `failed_cas` is
     "observes". Raises HistoryError for an operation whose value does not fit its function.
     """
     keys: dict[Any, list[Operation]] = {}
-    tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, ASKING))
+    tuples = keyed == "tuple" or (keyed == "auto" and is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS))
     for call in history.calls():
-        operation = _operation(call, tuples, failed_cas, model)
+        operation = _parse_operation(call, tuples, failed_cas, model)
         if operation is not None:
             keys.setdefault(operation[0], []).append(operation[1])
     if not tuples:
-        refuse_missing_keys(history, keys)
+        check_all_have_keys(history, keys)
     return keys
 
 
-def _operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[Any, Operation] | None:
+def _parse_operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[Any, Operation] | None:
     op, done = call.invoke, call.completion
     f = _NAMES.get(op.f)
     if f is None or (f == APPEND and model != "kv"):
@@ -120,7 +120,7 @@ def _operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[A
     if call.outcome == FAIL:
         if f != CAS or failed_cas != "observes":
             return None
-        f = NOT
+        f = FAILED_CAS
     key, value = split_key(op, op.value, tuples)
     if call.outcome == OK and f == READ and done is not None:
         answered = done.value
@@ -132,19 +132,19 @@ def _operation(call: Call, tuples: bool, failed_cas: str, model: str) -> tuple[A
             value = answered
     if call.outcome != OK and f == READ:
         return None
-    if model == "kv" and f != CAS and f != NOT:
+    if model == "kv" and f != CAS and f != FAILED_CAS:
         value = "" if value is None else value  # a missing key
         if not isinstance(value, str):
             raise HistoryError(
                 f"op {op.index}: {value!r} is not a string", way_out="a kv has only strings; for other values: --as register"
             )
     a, b = freeze(value), None
-    if f in (CAS, NOT):
+    if f in (CAS, FAILED_CAS):
         if not (isinstance(value, list) and len(value) == 2):
             raise HistoryError(f"op {op.index}: cas of {value!r}", way_out="a cas has [old, new]")
         a, b = ("" if one is None and model == "kv" else freeze(one) for one in value)
     ret = done.index if done is not None and call.outcome in (OK, FAIL) else INFINITY
-    return freeze(key), Operation(f, a, b, op.index, ret, op.index, done.index if done is not None else -1, _who(op))
+    return freeze(key), Operation(f, a, b, op.index, ret, op.index, done.index if done is not None else -1, _describe_process(op))
 
 
 def split_key(op: Op, value: Any, tuples: bool) -> tuple[Any, Any]:
@@ -158,7 +158,7 @@ def split_key(op: Op, value: Any, tuples: bool) -> tuple[Any, Any]:
     return value[0], value[1]
 
 
-def unique_values(operations: Iterable[Operation], initial: Any) -> bool:
+def has_unique_values(operations: Iterable[Operation], initial: Any) -> bool:
     """Return whether there are only reads, writes and cas, and all written values are unique and differ from the initial one."""
     seen = {initial}
     for op in operations:
@@ -172,5 +172,5 @@ def unique_values(operations: Iterable[Operation], initial: Any) -> bool:
     return True
 
 
-def _who(op: Op) -> Any:
+def _describe_process(op: Op) -> Any:
     return op.process if op.node is None else f"{op.process} on {op.node}"

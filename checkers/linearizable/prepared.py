@@ -8,23 +8,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, INFINITY, NOT, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, INFINITY, FAILED_CAS, READ, WRITE, Operation
 
-FEW = 6  # up to this many crashed ops the complete search is fast
-BEAMS = (8, 32)  # configurations kept per state in the beam searches
+MAX_CRASHED_FOR_DIRECT_SEARCH = 6  # up to this many crashed ops the complete search is fast
+BEAM_WIDTHS = (8, 32)  # configurations kept per state in the beam searches
 # The completed ops, one example of each kind of crashed op, and the events in order. An event is (position, whether it is a return, index
 # of the completed op); the call of a crashed op has -1 - kind as its index.
 Prepared = tuple[list[Operation], list[Operation], list[tuple[int, bool, int]]]
 
 
-class _Lost:
+class _UnneededValue:
     """The state that stands for every value that no later operation needs."""
 
     def __repr__(self) -> str:
         return "a value that no later operation needs"
 
 
-LOST = _Lost()
+UNNEEDED = _UnneededValue()
 
 
 class Stuck(NamedTuple):
@@ -50,16 +50,16 @@ def step(state: Any, op: Operation) -> tuple[bool, Any]:
         return True, op.a
     if op.f == CAS:
         return state == op.a, op.b
-    if op.f == NOT:
+    if op.f == FAILED_CAS:
         return state != op.a, state
     assert op.f == APPEND
-    return True, state if state is LOST else state + op.a
+    return True, state if state is UNNEEDED else state + op.a
 
 
 def prepare(operations: Sequence[Operation]) -> Prepared:
     """Return the completed operations, one example of each kind of crashed operation, and the events in order. See `Prepared`."""
-    keep_all = any(op.f in (NOT, APPEND) for op in operations)
-    crashed = [op for op in operations if op.crashed and op.f not in (READ, NOT) and not (op.f == CAS and op.a == op.b)]
+    keep_all = any(op.f in (FAILED_CAS, APPEND) for op in operations)
+    crashed = [op for op in operations if op.crashed and op.f not in (READ, FAILED_CAS) and not (op.f == CAS and op.a == op.b)]
     # Drop crashed ops whose value nothing reads or compares. Dropping a cas can make others useless, so repeat. Failed
     # cas and appends can observe any value, so with those all are kept.
     while not keep_all:
@@ -84,10 +84,10 @@ def prepare(operations: Sequence[Operation]) -> Prepared:
     return completed, examples, sorted(events)
 
 
-def last_asked(operations: Sequence[Operation]) -> dict[Any, int]:
+def find_last_needed(operations: Sequence[Operation]) -> dict[Any, int]:
     """Return for each value the last position at which an operation that needs it may take effect."""
     last: dict[Any, int] = {}
     for op in operations:
-        if op.f in (READ, CAS, NOT):
+        if op.f in (READ, CAS, FAILED_CAS):
             last[op.a] = max(last.get(op.a, -1), INFINITY if op.crashed else op.ret)
     return last

@@ -43,12 +43,12 @@ from bisect import bisect_left
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.checkers.linearizable.crashed import Crashed, Uses
-from splitbrain.checkers.linearizable.operations import APPEND, HELD, NOT, READ, WRITE, Operation
-from splitbrain.checkers.linearizable.prepared import BEAMS, FEW, LOST, OutOfBudget, Prepared, Stuck, last_asked, prepare, step
+from splitbrain.checkers.linearizable.crashed import CrashedOps, Uses
+from splitbrain.checkers.linearizable.operations import APPEND, HELD, FAILED_CAS, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.prepared import BEAM_WIDTHS, MAX_CRASHED_FOR_DIRECT_SEARCH, UNNEEDED, OutOfBudget, Prepared, Stuck, find_last_needed, prepare, step
 
-QUICK = 40_000  # configurations tried in Python before loading the compiled code, which takes half a second
-WRITING = (WRITE, HELD)  # ops that overwrite any state, so they may go unobserved and may hide other writes
+MAX_PYTHON_CONFIGS = 40_000  # configurations tried in Python before loading the compiled code, which takes half a second
+OVERWRITING = (WRITE, HELD)  # ops that overwrite any state, so they may go unobserved and may hide other writes
 Config = tuple[Any, int, int, Uses]  # state, mask of applied pending ops, mask of satisfied pending ops, crashed ops used
 
 
@@ -58,40 +58,40 @@ def search(operations: Sequence[Operation], initial: Any, budget: int = 2_000_00
     With `exact`, states are not merged, so that `Stuck.states` are the real values. Use that only for a few operations.
     """
     prepared = prepare(operations)
-    if exact or budget <= QUICK:
-        return _in_python(operations, prepared, initial, budget, exact)
+    if exact or budget <= MAX_PYTHON_CONFIGS:
+        return _search_in_python(operations, prepared, initial, budget, exact)
     try:
-        return _in_python(operations, prepared, initial, QUICK, exact)
+        return _search_in_python(operations, prepared, initial, MAX_PYTHON_CONFIGS, exact)
     except OutOfBudget:
         from splitbrain.checkers.linearizable.compiled import compiled_search
 
         usable, stuck = compiled_search(operations, prepared, initial, budget)
-        return stuck if usable else _in_python(operations, prepared, initial, budget, exact)
+        return stuck if usable else _search_in_python(operations, prepared, initial, budget, exact)
 
 
-def _in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int, exact: bool) -> Stuck | None:
+def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initial: Any, budget: int, exact: bool) -> Stuck | None:
     """Run the cheap passes, if there are many crashed operations, and then the complete search. All passes share the budget."""
     _, kinds, events = prepared
     crashed = sum(at < 0 for _, _, at in events)
     strings = any(op.f == APPEND for op in operations)
-    liveness = None if exact else _Demand(operations)
-    if crashed > FEW and not exact and not strings:
-        boundless = _Search(Crashed(kinds, crashed, boundless=True), liveness, strings, budget)
-        stuck = _run(prepared, boundless, initial)
+    liveness = None if exact else _Liveness(operations)
+    if crashed > MAX_CRASHED_FOR_DIRECT_SEARCH and not exact and not strings:
+        boundless = _Search(CrashedOps(kinds, crashed, boundless=True), liveness, strings, budget)
+        stuck = _run_pass(prepared, boundless, initial)
         if stuck is not None:
             return stuck
         budget = boundless.budget
-        for beam in BEAMS:
-            narrow = _Search(Crashed(kinds, crashed, beam=beam), liveness, strings, budget)
-            stuck = _run(prepared, narrow, initial)
+        for beam in BEAM_WIDTHS:
+            narrow = _Search(CrashedOps(kinds, crashed, beam=beam), liveness, strings, budget)
+            stuck = _run_pass(prepared, narrow, initial)
             # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
             if stuck is None or not narrow.crashed.truncated:
                 return stuck
             budget = narrow.budget
-    return _run(prepared, _Search(Crashed(kinds, crashed), liveness, strings, budget), initial)
+    return _run_pass(prepared, _Search(CrashedOps(kinds, crashed), liveness, strings, budget), initial)
 
 
-def _run(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck | None:
+def _run_pass(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck | None:
     """Make one pass over the events. Return the point where the frontier becomes empty, or None."""
     completed, kinds, events = prepared
     bit_of: dict[int, int] = {}
@@ -125,24 +125,24 @@ def _run(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck | None
     return None
 
 
-class _Demand:
+class _Liveness:
     """Knows the last position in the history at which each state may still be needed."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self.appends = any(op.f == APPEND for op in operations)
-        self.refusals = any(op.f == NOT for op in operations)
-        self.last = last_asked(operations)
+        self.refusals = any(op.f == FAILED_CAS for op in operations)
+        self.last = find_last_needed(operations)
         self.texts = sorted(value for value in self.last if isinstance(value, str)) if self.appends else []
         self.cache: dict[Any, int] = {} if self.appends else self.last
 
     def canonical(self, state: Any, now: int) -> Any:
         """Return the state, or `LOST` if no operation that has yet to return needs it."""
-        if state is LOST:
-            return LOST
+        if state is UNNEEDED:
+            return UNNEEDED
         until = self.cache.get(state)
         if until is None:
             until = self.cache[state] = self._find_last_needed(state)
-        return state if until >= now else LOST
+        return state if until >= now else UNNEEDED
 
     def _find_last_needed(self, state: Any) -> int:
         until = self.last.get(state, -1)
@@ -158,7 +158,7 @@ class _Demand:
 class _Search:
     """One pass of the search: its pending operations, its remaining budget, and the transitions between configurations."""
 
-    def __init__(self, crashed: Crashed, liveness: _Demand | None, strings: bool, budget: int) -> None:
+    def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, strings: bool, budget: int) -> None:
         self.crashed, self.liveness, self.budget = crashed, liveness, budget
         self.pending: dict[int, Operation] = {}  # slot bit -> op
         self.strings = strings
@@ -181,7 +181,7 @@ class _Search:
                 if not was_satisfied or applied & bit:
                     arrived.keep((state, applied & ~bit, satisfied & ~bit, used))
                 # Only a write that is satisfied but not yet applied can still lead to something new.
-                if applied & bit or target.f not in WRITING:
+                if applied & bit or target.f not in OVERWRITING:
                     return
             if reached.keep((state, applied, satisfied, used)):
                 waiting.append((state, applied, satisfied, used))
@@ -201,11 +201,11 @@ class _Search:
 
     def _group_pending(self) -> None:
         """Group the pending operations by what they do. Those that change the state are sorted by their return."""
-        self.read_only = [(bit, op) for bit, op in self.pending.items() if op.f in (READ, NOT)]
-        changing = sorted((op.ret, bit) for bit, op in self.pending.items() if op.f not in (READ, NOT))
+        self.read_only = [(bit, op) for bit, op in self.pending.items() if op.f in (READ, FAILED_CAS)]
+        changing = sorted((op.ret, bit) for bit, op in self.pending.items() if op.f not in (READ, FAILED_CAS))
         self.changing = [(bit, self.pending[bit]) for _, bit in changing]
-        self.writes = sum(bit for bit, op in self.changing if op.f in WRITING)
-        self.conditional = [(bit, op) for bit, op in self.changing if op.f not in WRITING]
+        self.writes = sum(bit for bit, op in self.changing if op.f in OVERWRITING)
+        self.conditional = [(bit, op) for bit, op in self.changing if op.f not in OVERWRITING]
         self.satisfied_cache: dict[Any, tuple[int, int]] = {}
 
     def _satisfied_by(self, state: Any, applied: int) -> int:
@@ -213,7 +213,7 @@ class _Search:
         found = self.satisfied_cache.get(state)
         if found is None:
             matching = sum(bit for bit, op in self.read_only if step(state, op)[0])
-            found = self.satisfied_cache[state] = matching, sum(bit for bit, op in self.changing if op.f in WRITING and op.a == state)
+            found = self.satisfied_cache[state] = matching, sum(bit for bit, op in self.changing if op.f in OVERWRITING and op.a == state)
         return found[0] | (found[1] & ~applied)
 
     def _is_needed(self, state: Any, applied: int, satisfied: int) -> bool:
@@ -237,7 +237,7 @@ class _Search:
                 continue
             tried.add(kind)
             legal, after = step(state, op)
-            if op.f not in WRITING:
+            if op.f not in OVERWRITING:
                 if legal:
                     found.append((after, applied | op_bit, satisfied | op_bit, used))
             elif op_bit == bit or self._is_needed(after, applied, satisfied) or self.crashed.may_need(after, self.strings):

@@ -9,24 +9,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers.conventions import columns_starting_as, columns_without_nil, noted, refuse_nil
-from splitbrain.checkers.linearizable.operations import CAS, NOT, READ, WRITE, Operation, by_key, freeze, thaw, unique_values
+from splitbrain.checkers.conventions import remap_initial_value, fail_nil_reads_in_columns, apply_nil_option, validate_nil
+from splitbrain.checkers.linearizable.operations import CAS, FAILED_CAS, READ, WRITE, Operation, operations_by_key, freeze, thaw, has_unique_values
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import search
-from splitbrain.checkers.linearizable.story import next_ops, tell_conflict, tell_stuck
-from splitbrain.checkers.linearizable.window import smallest
-from splitbrain.checkers.linearizable.zones import conflict
-from splitbrain.checkers.settings import refuse_nonsense
+from splitbrain.checkers.linearizable.explanation import describe_next_ops, explain_conflict, explain_stuck
+from splitbrain.checkers.linearizable.window import shrink_window
+from splitbrain.checkers.linearizable.zones import find_zone_conflict
+from splitbrain.checkers.options import validate_options
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-SHOWN = 8
-TELLING = 20_000  # budget of configurations for finding the states for a message
+MAX_REPORTED = 8
+EXPLANATION_BUDGET = 20_000  # budget of configurations for finding the states for a message
 RULED_OUT = ["linearizable", "strict-serializable"]
 
 
-class Strict:
+class LinearizabilityCheck:
     """Checks linearizability only. The arguments are the options of the register checker."""
 
     def __init__(
@@ -38,8 +38,8 @@ class Strict:
         budget: int = 2_000_000,
         nil: str = "value",
     ) -> None:
-        refuse_nonsense(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        refuse_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
+        validate_nil(nil)
         self.nil = nil
         self.model, self.keyed, self.failed_cas, self.budget = model, keyed, failed_cas, budget
         self.initial = "" if model == "kv" and initial is None else freeze(initial)
@@ -54,24 +54,24 @@ class Strict:
             verdict = self._check(conflicting, observed=observed)
             verdict.facts |= {"keys": total, "by_zones": total}
             return verdict
-        return self._check(noted(history, self.nil))
+        return self._check(apply_nil_option(history, self.nil))
 
     def _prefilter(self, history: History) -> tuple[History, int, bool] | None:
         """Run the fast path, if it applies. Return (a history of the conflicting ops, the number of keys, whether a read succeeded)."""
         initial = self.initial
         if history.columns is None or not (initial is None or type(initial) is int) or self.keyed == "tuple":
             return None
-        from splitbrain.checkers.linearizable.fast import sift
+        from splitbrain.checkers.linearizable.fast import prefilter_registers
 
-        columns = columns_without_nil(history.columns) if self.nil == "unknown" else history.columns
-        prefiltered = sift(columns if initial is None else columns_starting_as(columns, initial))
+        columns = fail_nil_reads_in_columns(history.columns) if self.nil == "unknown" else history.columns
+        prefiltered = prefilter_registers(columns if initial is None else remap_initial_value(columns, initial))
         if prefiltered is None:
             return None
-        return noted(History(history.columns.ops(prefiltered.ops)), self.nil), prefiltered.keys, prefiltered.observed
+        return apply_nil_option(History(history.columns.ops(prefiltered.ops)), self.nil), prefiltered.keys, prefiltered.observed
 
     def _check(self, history: History, *, observed: bool = False) -> Verdict:
         """Check each key. `observed` says that a read is already known to have succeeded."""
-        keys = by_key(history, self.keyed, self.failed_cas, self.model)
+        keys = operations_by_key(history, self.keyed, self.failed_cas, self.model)
         bad: list[tuple[Any, Anomaly]] = []
         over_budget: list[Any] = []
         zoned = 0
@@ -90,32 +90,32 @@ class Strict:
         if over_budget:
             reason = f"{len(over_budget)} of {len(keys)} keys need more than {self.budget} configurations (first: {over_budget[0]!r})"
             return Verdict("unknown", reason=reason, facts=facts)
-        if not observed and not _answers(history, keys):
+        if not observed and not _has_observations(history, keys):
             return Verdict("unknown", reason="no read and no cas succeeded, so nothing was observed", facts=facts)
         return Verdict(True, holds=["linearizable"], facts=facts)
 
     def _build_invalid_verdict(self, bad: list[tuple[Any, Anomaly]], facts: dict[str, Any]) -> Verdict:
-        anomalies = sorted((anomaly for _, anomaly in bad), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:SHOWN]
+        anomalies = sorted((anomaly for _, anomaly in bad), key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:MAX_REPORTED]
         return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
 
     def _can_use_zones(self, operations: Sequence[Operation]) -> bool:
-        return unique_values(operations, self.initial)
+        return has_unique_values(operations, self.initial)
 
     def _check_key(self, key: Any, operations: list[Operation]) -> Anomaly | None:
         if self._can_use_zones(operations):
-            found = conflict(operations, self.initial)
+            found = find_zone_conflict(operations, self.initial)
             if found is None:
                 return None
-            message, kind = tell_conflict(found, operations)
-            return self._build_anomaly(key, message, kind, _relaxed(found.ops, operations), found.rule)
+            message, kind = explain_conflict(found, operations)
+            return self._build_anomaly(key, message, kind, _relax_cas(found.ops, operations), found.rule)
         stuck = search(operations, self.initial, self.budget)
         if stuck is None:
             return None
-        window = smallest(operations, stuck, self.initial)
-        window_stuck = _again(window, self.initial, stuck)
-        message, kind = tell_stuck(window_stuck, window, operations, self.initial)
+        window = shrink_window(operations, stuck, self.initial)
+        window_stuck = _search_window(window, self.initial, stuck)
+        message, kind = explain_stuck(window_stuck, window, operations, self.initial)
         anomaly = self._build_anomaly(key, message, kind, window, "search")
-        anomaly.witness |= {"stuck": window_stuck.op.call, "next": next_ops(window_stuck)}
+        anomaly.witness |= {"stuck": window_stuck.op.call, "next": describe_next_ops(window_stuck)}
         return anomaly
 
     def _build_anomaly(self, key: Any, message: str, kind: str | None, ops: Sequence[Operation], rule: str) -> Anomaly:
@@ -129,24 +129,24 @@ class Strict:
         return Anomaly("nonlinearizable", message, indices, kind, thaw(key), list(RULED_OUT), witness)
 
 
-def _answers(history: History, keys: Mapping[Any, Sequence[Operation]]) -> bool:
+def _has_observations(history: History, keys: Mapping[Any, Sequence[Operation]]) -> bool:
     """Return whether any client observed something: by a successful read or cas, or by a failed cas (which may mean little)."""
-    observed_any = any(op.f in (READ, NOT) or (op.f == CAS and not op.crashed) for ops in keys.values() for op in ops)
+    observed_any = any(op.f in (READ, FAILED_CAS) or (op.f == CAS and not op.crashed) for ops in keys.values() for op in ops)
     return observed_any or any(op.f == CAS and op.type == FAIL for op in history.ops)
 
 
-def _relaxed(ops: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
+def _relax_cas(ops: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations to quote. A cas whose old value was written by none of them becomes a write, which needs no further ops."""
     absent = {op.written for op in operations if op.f != READ} - {op.written for op in ops if op.f != READ}
     ops = [op for op in ops if op.call >= 0]
     return [op._replace(f=WRITE, a=op.b, b=None) if op.f == CAS and op.a in absent else op for op in ops]
 
 
-def _again(window: Sequence[Operation], initial: Any, stuck: Stuck) -> Stuck:
+def _search_window(window: Sequence[Operation], initial: Any, stuck: Stuck) -> Stuck:
     """Search the window again and return where it gets stuck, with the real states if they are cheap to find."""
     for exact in (True, False):
         try:
-            window_stuck = search(window, initial, TELLING, exact=exact)
+            window_stuck = search(window, initial, EXPLANATION_BUDGET, exact=exact)
         except OutOfBudget:
             continue
         assert window_stuck is not None, "the window of a history that has no linearization has none"

@@ -10,21 +10,21 @@ from typing import Any
 
 from splitbrain.checkers.linearizable.eventual import EventualRegister
 from splitbrain.checkers.models import model_named, weakest
-from splitbrain.harness.checker import CheckContext, Checker
+from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
-STRICT = frozenset({"linearizable", "strict-serializable"})
+STRICT_MODELS = frozenset({"linearizable", "strict-serializable"})
 
 
-def model_of(expected: str) -> str:
+def resolve_object_model(expected: str) -> str:
     """Return the model's canonical name. An empty name means linearizable."""
-    if not expected or expected in STRICT:
+    if not expected or expected in STRICT_MODELS:
         return expected or "linearizable"
     return model_named(expected, transactions=False)
 
 
-def checker_of(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
+def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
     """Return the checker for a model of single objects, or None if there is none.
 
     `sessions` has the options `versions` and `one_order`, which go to the checkers that take them.
@@ -45,7 +45,7 @@ def checker_of(model: str, sessions: Mapping[str, Any], options: Mapping[str, An
     return None
 
 
-def judge(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:
+def check_weaker_model(checker: Checker | None, model: str, history: History, context: CheckContext, strict: Verdict) -> Verdict:
     """Return the verdict on the weaker model. `strict` is the verdict on linearizability, which is invalid or unknown."""
     broken = sum(strict.counts.values())
     facts = {**strict.facts, **({"nonlinearizable": broken} if broken else {})}

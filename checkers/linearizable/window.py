@@ -8,39 +8,39 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, LATER, NOT, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, AFTER_WINDOW, FAILED_CAS, READ, WRITE, Operation
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import search
 
-TRIES = 400  # maximum number of searches
-ANCHORS = 24  # number of reads tried as the start of the window
-EFFORT = 40_000  # total budget of configurations
-SMALL = 6  # a window of up to this many ops skips the coarse steps
+MAX_SEARCHES = 400  # maximum number of searches
+MAX_ANCHORS = 24  # number of reads tried as the start of the window
+MAX_CONFIGS = 40_000  # total budget of configurations
+SMALL_WINDOW_OPS = 6  # a window of up to this many ops skips the coarse steps
 
 
-def smallest(operations: Sequence[Operation], stuck: Stuck, initial: object) -> list[Operation]:
+def shrink_window(operations: Sequence[Operation], stuck: Stuck, initial: object) -> list[Operation]:
     """Return a few of a key's operations that have no linearization. `stuck` is where the search of all of them got stuck.
 
     The cost is bounded by MAX_CONFIGS.
     """
     end = stuck.op.ret
     # Cut the history at the failing return. Ops that are pending then count as crashed, so pending reads are dropped.
-    window = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
-    window = [op for op in window if op.f not in (READ, NOT) or not op.crashed]
-    searcher = _Effort(initial)
+    window = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
+    window = [op for op in window if op.f not in (READ, FAILED_CAS) or not op.crashed]
+    searcher = _BudgetedSearch(initial)
     for anchor in (True, False):
-        if len(window) > SMALL:
-            window = _of_few_values(window, stuck, searcher)
-            window = _anchored(window, stuck.op, searcher) or window if anchor else window
-        window = _leave_out(window, stuck.op, searcher)
-    return _leave_out(_demand_less(window, stuck.op, searcher), stuck.op, searcher)
+        if len(window) > SMALL_WINDOW_OPS:
+            window = _restrict_values(window, stuck, searcher)
+            window = _start_at_anchor(window, stuck.op, searcher) or window if anchor else window
+        window = _drop_ops(window, stuck.op, searcher)
+    return _drop_ops(_relax_cas(window, stuck.op, searcher), stuck.op, searcher)
 
 
-class _Effort:
+class _BudgetedSearch:
     """Runs searches on candidate windows within one shared budget."""
 
     def __init__(self, initial: object) -> None:
-        self.initial, self.left, self.tries = initial, EFFORT, TRIES
+        self.initial, self.left, self.tries = initial, MAX_CONFIGS, MAX_SEARCHES
 
     def fails(self, window: Sequence[Operation]) -> bool:
         """Return True if the window certainly has no linearization."""
@@ -56,22 +56,22 @@ class _Effort:
             return False
 
 
-def _of_few_values(window: list[Operation], stuck: Stuck, searcher: _Effort) -> list[Operation]:
+def _restrict_values(window: list[Operation], stuck: Stuck, searcher: _BudgetedSearch) -> list[Operation]:
     """Try to keep only the writes and the operations that need one of a few values. A cas from another value is relaxed to a write."""
     near: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
     values = list(dict.fromkeys(near))
     for count in sorted({1, 2, len(values)}):
         few = set(values[:count])
-        part = [_as_write(op) if op.f == CAS and op.a not in few else op for op in window if op.f not in (READ, NOT) or op.a in few]
+        part = [_as_write(op) if op.f == CAS and op.a not in few else op for op in window if op.f not in (READ, FAILED_CAS) or op.a in few]
         needed = {op.a for op in part if op.f in (READ, CAS)}
-        strict = any(op.f in (NOT, APPEND) for op in part)
+        strict = any(op.f in (FAILED_CAS, APPEND) for op in part)
         part = [op for op in part if strict or not op.crashed or op.f in (READ, HELD) or op.written in needed]
         if part != window and searcher.fails(part):
             return part
     return window
 
 
-def _demand_less(window: list[Operation], keep: Operation, searcher: _Effort) -> list[Operation]:
+def _relax_cas(window: list[Operation], keep: Operation, searcher: _BudgetedSearch) -> list[Operation]:
     """Relax each cas to a write where the violation remains, so that the writes that it needed can be dropped."""
     for i, op in enumerate(window):
         if op.f == CAS and op.index != keep.index:
@@ -85,18 +85,18 @@ def _as_write(op: Operation) -> Operation:
     return op._replace(f=WRITE, a=op.b, b=None)
 
 
-def _anchored(window: list[Operation], stuck: Operation, searcher: _Effort) -> list[Operation] | None:
+def _start_at_anchor(window: list[Operation], stuck: Operation, searcher: _BudgetedSearch) -> list[Operation] | None:
     """Try to start the window at a late read, the anchor. Return None if no anchor works.
 
     At some moment during that read the register held the value that it returned, so earlier operations do not matter.
     """
     reads = sorted((op for op in window if op.f == READ and op.ret < stuck.call), key=lambda op: -op.call)
     back = 0
-    for _ in range(ANCHORS):
+    for _ in range(MAX_ANCHORS):
         if back >= len(reads):
             return None
         anchor = reads[back]
-        part = [op for op in window if op.ret > anchor.call and (op.f not in (READ, NOT) or op.call > anchor.ret)]
+        part = [op for op in window if op.ret > anchor.call and (op.f not in (READ, FAILED_CAS) or op.call > anchor.ret)]
         back += 1 + back // 3
         if any(op.f == CAS and op.call < anchor.ret for op in part):
             continue  # the cas may be before or after the anchor, so it can be neither kept nor dropped
@@ -106,29 +106,29 @@ def _anchored(window: list[Operation], stuck: Operation, searcher: _Effort) -> l
     return None
 
 
-def removable(op: Operation, rest: Sequence[Operation]) -> bool:
+def is_removable(op: Operation, rest: Sequence[Operation]) -> bool:
     """Return whether none of the remaining operations could have observed this one's effect."""
-    if op.f in (READ, NOT):
+    if op.f in (READ, FAILED_CAS):
         return True
-    if op.f == HELD or any(other.f == NOT for other in rest):
+    if op.f == HELD or any(other.f == FAILED_CAS for other in rest):
         return False
     if op.f == APPEND or any(other.f == APPEND for other in rest):
-        return not any(other.f == CAS or (other.f == READ and _shows(op, other.a)) for other in rest)
+        return not any(other.f == CAS or (other.f == READ and _may_produce(op, other.a)) for other in rest)
     return not any(other.f in (READ, CAS) and other.a == op.written for other in rest)
 
 
-def _shows(op: Operation, text: object) -> bool:
+def _may_produce(op: Operation, text: object) -> bool:
     """Return whether a string may result from the operation: it contains the appended text, or begins with the written one."""
     if not isinstance(text, str) or not isinstance(op.written, str):
         return True
     return op.written in text if op.f == APPEND else text.startswith(op.written)
 
 
-def _leave_out(window: list[Operation], keep: Operation, searcher: _Effort) -> list[Operation]:
+def _drop_ops(window: list[Operation], keep: Operation, searcher: _BudgetedSearch) -> list[Operation]:
     """Drop operations while the violation remains, in chunks of halving size. `keep`, where the search got stuck, always stays."""
     chunk = len(window)
     while searcher.left and searcher.tries:
-        droppable = [op for i, op in enumerate(window) if op.index != keep.index and removable(op, window[:i] + window[i + 1 :])]
+        droppable = [op for i, op in enumerate(window) if op.index != keep.index and is_removable(op, window[:i] + window[i + 1 :])]
         chunk = max(1, min(chunk, len(droppable)))
         changed = False
         for start in range(0, len(droppable), chunk):

@@ -51,13 +51,13 @@ class _Zone(NamedTuple):
     most: Operation  # with the latest call
 
 
-def conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
+def find_zone_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
     """Return a few operations that have no linearization, or None if there is one. The written values must be unique (`unique_values`)."""
-    found = _conflict(operations, initial)
-    return found and found._replace(ops=_with_evidence(found.ops, operations))
+    found = _find_conflict(operations, initial)
+    return found and found._replace(ops=_add_evidence(found.ops, operations))
 
 
-def _with_evidence(ops: list[Operation], operations: Sequence[Operation]) -> list[Operation]:
+def _add_evidence(ops: list[Operation], operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations, adding for each crashed one an operation that saw its value and so shows that it took effect."""
     needed = list(ops)
     for op in needed:  # the list grows, because an added cas may have crashed too
@@ -68,7 +68,7 @@ def _with_evidence(ops: list[Operation], operations: Sequence[Operation]) -> lis
     return needed
 
 
-def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
+def _find_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
     root = Operation(WRITE, initial, None, START, START, START, START, "initial")
     writer: dict[Any, Operation] = {initial: root}
     for op in operations:
@@ -82,7 +82,7 @@ def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
                     continue  # a crashed cas from a value that never existed did not happen
                 return Conflict("unwritten", [op])
             observers.setdefault(op.a, []).append(op)
-    observed = _really_observed(observers, writer)
+    observed = _find_observed_values(observers, writer)
     # For each value: its cluster, the write first, and the one cas that replaces it, if any.
     clusters: dict[Any, list[Operation]] = {}
     following: dict[Any, Operation] = {}
@@ -101,10 +101,10 @@ def _conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
         for op in (*cluster[1:], *([following[value]] if value in following else ())):
             if op.ret < cluster[0].call:
                 return Conflict("early-read", [cluster[0], op])
-    return _zones(clusters, following, writer, initial)
+    return _check_chains(clusters, following, writer, initial)
 
 
-def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Operation]) -> set[Any]:
+def _find_observed_values(observers: dict[Any, list[Operation]], writer: dict[Any, Operation]) -> set[Any]:
     """Return the values seen by a read, or by a cas that certainly took effect: it completed, or its own new value was seen."""
     observed: set[Any] = set()
     waiting = [op for ops in observers.values() for op in ops if not op.crashed]
@@ -118,7 +118,7 @@ def _really_observed(observers: dict[Any, list[Operation]], writer: dict[Any, Op
     return observed
 
 
-def _zones(
+def _check_chains(
     clusters: dict[Any, list[Operation]], following: dict[Any, Operation], writer: dict[Any, Operation], initial: Any
 ) -> Conflict | None:
     """Link the clusters into chains, check the order within each chain, and compare the zones of the chains."""
@@ -133,18 +133,18 @@ def _zones(
             chain.append(clusters[link.b])
             link = following.get(link.b)
         used += len(chain)
-        if wrong := _inner_order(chain):
+        if wrong := _check_chain_order(chain):
             return wrong
         ops = [op for members in chain for op in members]
         least, most = min(ops, key=lambda op: op.ret), max(ops, key=lambda op: op.call)
         zones.append(_Zone(min(least.ret, most.call), max(least.ret, most.call), ops, least, most))
     # A cluster that no chain reached does not lead back to a write, so there is a cycle of cas.
     if used < len(clusters):
-        return Conflict("cycle", _circle([cluster[0] for cluster in clusters.values()], writer))
-    return _compare(zones)
+        return Conflict("cycle", _find_cas_cycle([cluster[0] for cluster in clusters.values()], writer))
+    return _compare_zones(zones)
 
 
-def _circle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[Operation]:
+def _find_cas_cycle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[Operation]:
     """Return cas operations that form a cycle, starting with the earliest call."""
     rooted: set[Any] = set()
     for op in writes:
@@ -161,7 +161,7 @@ def _circle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[O
     raise AssertionError("every cas leads back to a write")
 
 
-def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
+def _check_chain_order(chain: list[list[Operation]]) -> Conflict | None:
     """Return a conflict if an operation returned before one that must precede it in the chain was invoked."""
     if len(chain) == 1:
         return None
@@ -169,30 +169,30 @@ def _inner_order(chain: list[list[Operation]]) -> Conflict | None:
     for i, cluster in enumerate(chain):
         for op in cluster:
             if latest is not None and op.ret < latest.call:
-                return Conflict("order", _links(chain[: i + 1], {latest, op}))
+                return Conflict("order", _select_with_links(chain[: i + 1], {latest, op}))
         for op in cluster:
             if latest is None or op.call > latest.call:
                 latest = op
         # The cas that starts this cluster must also follow every op of the previous one.
         if i and cluster[0].ret < max(member.call for member in chain[i - 1]):
             worst = max(chain[i - 1], key=lambda member: member.call)
-            return Conflict("order", _links(chain[: i + 1], {worst, cluster[0]}))
+            return Conflict("order", _select_with_links(chain[: i + 1], {worst, cluster[0]}))
     return None
 
 
-def _links(chain: list[list[Operation]], wanted: set[Operation]) -> list[Operation]:
+def _select_with_links(chain: list[list[Operation]], wanted: set[Operation]) -> list[Operation]:
     """Return the wanted operations and all writes and cas of the chain between them, in chain order."""
     touched = [i for i, cluster in enumerate(chain) if wanted & set(cluster)]
     between = chain[touched[0] : touched[-1] + 1]
     return [op for cluster in between for op in cluster if op is cluster[0] or op in wanted]
 
 
-def _compare(zones: list[_Zone]) -> Conflict | None:
+def _compare_zones(zones: list[_Zone]) -> Conflict | None:
     """Return a conflict if two forward zones overlap or a backward zone lies inside a forward one."""
     forward = sorted((zone for zone in zones if zone.least.ret < zone.most.call), key=lambda zone: zone.low)
     for before, after in pairwise(forward):
         if after.low < before.high:
-            return Conflict("overlap", [*_prove(before), *_prove(after)], [before.least, before.most], [after.least, after.most])
+            return Conflict("overlap", [*_select_zone_witness(before), *_select_zone_witness(after)], [before.least, before.most], [after.least, after.most])
     lows = [zone.low for zone in forward]
     for zone in zones:
         if zone.least.ret < zone.most.call:
@@ -201,11 +201,11 @@ def _compare(zones: list[_Zone]) -> Conflict | None:
         at = bisect_right(lows, zone.low) - 1
         if at >= 0 and zone.high < forward[at].high:
             outer = forward[at]
-            return Conflict("inside", [*_prove(outer), *_prove(zone)], [outer.least, outer.most], [zone.least, zone.most])
+            return Conflict("inside", [*_select_zone_witness(outer), *_select_zone_witness(zone)], [outer.least, outer.most], [zone.least, zone.most])
     return None
 
 
-def _prove(zone: _Zone) -> list[Operation]:
+def _select_zone_witness(zone: _Zone) -> list[Operation]:
     """Return the fewest operations of a chain that have the same zone: its two extremes, and the writes and cas that connect them."""
     if zone.ops[0] is not None and all(op.f != CAS for op in zone.ops):
         return list(dict.fromkeys([zone.ops[0], zone.least, zone.most]))
@@ -214,4 +214,4 @@ def _prove(zone: _Zone) -> list[Operation]:
         if op.f != READ:
             chain.append([])
         chain[-1].append(op)
-    return _links(chain, {chain[0][0], zone.least, zone.most})
+    return _select_with_links(chain, {chain[0][0], zone.least, zone.most})

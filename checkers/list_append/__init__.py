@@ -19,9 +19,9 @@ unknown outcome) and region.py.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
     "list-append": Model(
@@ -29,4 +29,4 @@ MODELS = {
     )
 }
 
-__getattr__ = late(__name__, ListAppend="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, ListAppend="checker", verify_witness="proof")

@@ -9,24 +9,24 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import APPEND, READ, ident, left_out
-from splitbrain.harness.history.columns import STRING
+from splitbrain.checkers.transactions.txns import APPEND, READ, to_hashable, find_missing_write
+from splitbrain.harness.history.arrays.columns import STRING
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import NEVER, TxnColumns
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK
+from splitbrain.harness.history.arrays.txn_columns import NEVER, TxnColumns
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
     Ints = NDArray[np.int64]
-    Shorts = NDArray[np.int32]
+    Int32s = NDArray[np.int32]
 
 UNSEEN = -1  # the length of a read whose result is unknown
 _OUTCOMES = (INVOKE, OK, FAIL, INFO)
 
 
-class Lists(NamedTuple):
+class ListArrays(NamedTuple):
     """The transactions of a history as arrays.
 
     call, ret, done  per transaction: positions in the history; ret is NEVER if the outcome is unknown, done is -1 without a completion
@@ -49,14 +49,14 @@ class Lists(NamedTuple):
     first: Ints
     size: Ints
     f: NDArray[np.int8]
-    key: Shorts
+    key: Int32s
     value: Ints
     start: Ints
-    length: Shorts
+    length: Int32s
     elements: Ints
     rank: Ints
     lines: int
-    names: Names
+    names: Decoder
 
     @property
     def keys(self) -> int:
@@ -64,7 +64,7 @@ class Lists(NamedTuple):
         return len(self.rank)
 
 
-class Names(NamedTuple):
+class Decoder(NamedTuple):
     """Decodes key and element numbers, using the file's columns or else these tables. `elements` is None for plain integers."""
 
     columns: TxnColumns | None
@@ -88,14 +88,14 @@ class Names(NamedTuple):
         return tuple(map(self.element, values))
 
 
-def lists_of(history: History) -> Lists | None:
+def build_list_arrays(history: History) -> ListArrays | None:
     """Return the history as arrays, or None if an op is malformed.
 
     This costs a few ns per micro-op from columns; from ops, 1 us per micro-op and 0.1 us per element.
     """
     import numpy as np
 
-    from splitbrain.checkers.list_append.kernels import settle
+    from splitbrain.checkers.list_append.kernels import normalize_reads
 
     if history.txns is not None:
         columns = history.txns
@@ -111,22 +111,22 @@ def lists_of(history: History) -> Lists | None:
             columns.f,
             columns.key,
         )
-        length, names, keys = columns.length.copy(), Names(columns), len(columns.key_texts[0])
+        length, names, keys = columns.length.copy(), Decoder(columns), len(columns.key_texts[0])
         value_columns = (columns.value, columns.start, length, columns.elements)
     else:
         try:
-            paired = _pair(history)
-            txn_columns, value_columns, names = _unfold(*paired)
+            paired = _pair_calls(history)
+            txn_columns, value_columns, names = _flatten_txns(*paired)
         except (KeyError, TypeError, ValueError, OverflowError):
             return None
         length, keys = value_columns[2], len(names.keys)
     rank = np.full(keys, -1, np.int64)
-    if not settle(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, rank):
+    if not normalize_reads(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, rank):
         return None
-    return Lists(*txn_columns, *value_columns, rank, len(history), names)
+    return ListArrays(*txn_columns, *value_columns, rank, len(history), names)
 
 
-def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str], list[int], list[bool], list[Any]]:
+def _pair_calls(history: History) -> tuple[list[int], list[int], list[int], list[str], list[int], list[bool], list[Any]]:
     """Pair invocations with completions, and return one list per transaction field.
 
     The fields are call, ret, done, outcome, process, whether the read results are known, and the micro-ops. Raise KeyError or ValueError if
@@ -157,7 +157,7 @@ def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str],
             values.append(op.value)
             continue
         txn = open_.pop(process)
-        if type(op.value) is list and (op.value and not values[txn] if op.type == FAIL else left_out(values[txn], op.value) is not None):
+        if type(op.value) is list and (op.value and not values[txn] if op.type == FAIL else find_missing_write(values[txn], op.value) is not None):
             raise ValueError(op.value)
         outcome[txn], ends[txn] = op.type, at
         if op.type == OK:
@@ -169,9 +169,9 @@ def _pair(history: History) -> tuple[list[int], list[int], list[int], list[str],
     return call, ret, ends, outcome, processes, seen, values
 
 
-def _unfold(
+def _flatten_txns(
     call: list[int], ret: list[int], ends: list[int], outcome: list[str], processes: list[int], seen: list[bool], values: list[Any]
-) -> tuple[tuple[Any, ...], tuple[Any, ...], Names]:
+) -> tuple[tuple[Any, ...], tuple[Any, ...], Decoder]:
     """Flatten the transactions into the fields of `ListArrays`. A read of null still has length -1.
 
     Raise TypeError, ValueError or OverflowError for a malformed micro-op.
@@ -190,7 +190,7 @@ def _unfold(
             raise TypeError(mops)
         size.append(len(mops))
         for f, k, v in mops:
-            name = k if type(k) is int or type(k) is str else ident(k)
+            name = k if type(k) is int or type(k) is str else to_hashable(k)
             key.append(keys.setdefault(name, len(keys)))
             fs.append(f == APPEND)
             if f == APPEND:
@@ -203,23 +203,23 @@ def _unfold(
             unseen = v is None or not observed
             length.append(UNSEEN if unseen else len(v))
             flat += () if unseen else v
-    codes, elements = _numbered(value, flat)
+    codes, elements = _encode_elements(value, flat)
     sizes, lengths = np.array(size, np.int64), np.array(length, np.int32)
     stored = np.maximum(lengths, 0).astype(np.int64)
     columns = [np.array(column, np.int64) for column in (call, ret, ends, processes)]
     numbers = np.array([_OUTCOMES.index(one) for one in outcome], np.int8)
     txn_columns = (*columns[:3], numbers, columns[3], np.cumsum(sizes) - sizes, sizes, np.array(fs, np.int8), np.array(key, np.int32))
     value_columns = (codes[: len(value)], np.cumsum(stored) - stored, lengths, codes[len(value) :])
-    return txn_columns, value_columns, Names(None, list(keys), elements)
+    return txn_columns, value_columns, Decoder(None, list(keys), elements)
 
 
-def _numbered(value: list[Any], flat: list[Any]) -> tuple[Ints, list[Hashable] | None]:
+def _encode_elements(value: list[Any], flat: list[Any]) -> tuple[Ints, list[Hashable] | None]:
     """Encode all elements as numbers. Return the numbers and a decoding table, which is None if the elements are integers already."""
     import numpy as np
 
     if set(map(type, value)) | set(map(type, flat)) <= {int}:
         return np.array(value + flat, np.int64), None
     seen: dict[Hashable, int] = {}
-    numbers = [seen.setdefault(ident(one), len(seen)) for one in value]
-    numbers += [seen.setdefault(ident(one), len(seen)) for one in flat]
+    numbers = [seen.setdefault(to_hashable(one), len(seen)) for one in value]
+    numbers += [seen.setdefault(to_hashable(one), len(seen)) for one in flat]
     return np.array(numbers, np.int64), list(seen)

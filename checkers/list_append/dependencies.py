@@ -33,12 +33,12 @@ from splitbrain.checkers.list_append.versions import Key, Reading, Versions
 from splitbrain.checkers.transactions.edges import RW, WR, WW
 from splitbrain.checkers.transactions.txns import Txn
 
-MOST_PAIRS = 3_000_000  # pairs of readers and unread appends; a million of them take 10 s and 500 MB
-NEAR = 16  # with too many pairs, keep this many unread appends at the start and on each side of a reader
-CROWDED = "a key's last version has too many readers and later appends to check all pairs"
+MAX_PAIRS = 3_000_000  # pairs of readers and unread appends; a million of them take 10 s and 500 MB
+NEARBY_APPENDS = 16  # with too many pairs, keep this many unread appends at the start and on each side of a reader
+TOO_MANY_PAIRS_REASON = "a key's last version has too many readers and later appends to check all pairs"
 
 
-class Why(NamedTuple):
+class Dependency(NamedTuple):
     """The evidence for an edge: in `key`, `element` follows `before` (None for the empty list). `unread`: no read contains `element`."""
 
     kind: int
@@ -48,24 +48,24 @@ class Why(NamedTuple):
     unread: bool = False
 
 
-Edges = dict[tuple[int, int], Why]
+Edges = dict[tuple[int, int], Dependency]
 T = TypeVar("T")
 
 
-def crowded(versions: Versions) -> bool:
+def has_too_many_pairs(versions: Versions) -> bool:
     """Return whether there are too many pairs of readers and unread appends to build an edge for each."""
     pairs = 0
     for key in versions.keys.values():
         last = sum(len(reading.elements) >= len(key.order) for reading in key.readings)
         pairs += last * len(versions.unread(key)) if last else 0
-    return pairs > MOST_PAIRS
+    return pairs > MAX_PAIRS
 
 
-def dependencies(versions: Versions, *, near: bool = False) -> Edges:
+def infer_dependencies(versions: Versions, *, near: bool = False) -> Edges:
     """Return the evidence for each edge (from, to), without self-loops. With `near`, keep only nearby unread appends."""
     edges: Edges = {}
     for key in versions.keys.values():
-        for first, second, evidence in edges_of_key(versions, key, near=near):
+        for first, second, evidence in infer_key_edges(versions, key, near=near):
             if first.number != second.number:
                 known = edges.get((first.number, second.number))
                 if known is None or evidence.kind < known.kind:
@@ -73,37 +73,37 @@ def dependencies(versions: Versions, *, near: bool = False) -> Edges:
     return edges
 
 
-def edges_of_key(versions: Versions, key: Key, *, near: bool = False) -> Iterator[tuple[Txn, Txn, Why]]:
+def infer_key_edges(versions: Versions, key: Key, *, near: bool = False) -> Iterator[tuple[Txn, Txn, Dependency]]:
     """Yield one key's edges as (from, to, evidence), in order of priority. Self-loops may be included."""
     name = key.name
     placed = [(element, key.appends[element].txn) for element in key.order if element in key.appends]
     placed = [(element, writer) for element, writer in placed if versions.committed[writer.number]]
     unread = versions.unread(key)
     for (before, writer), (element, following) in pairwise(placed):
-        yield writer, following, Why(WW, name, before, element)
+        yield writer, following, Dependency(WW, name, before, element)
     if placed:
         before, writer = placed[-1]
         for following, element in unread:
-            yield writer, following, Why(WW, name, before, element, unread=True)
-    successor = _followers(key, {element for element, _ in placed})
+            yield writer, following, Dependency(WW, name, before, element, unread=True)
+    successor = _map_successors(key, {element for element, _ in placed})
     writer_numbers = [writer.number for writer, _ in unread]
     for reading in key.readings:
         before = reading.elements[-1] if reading.elements else None
         if reading.elements:
             append = key.appends.get(before)
             if append is not None and versions.committed[append.txn.number]:
-                yield append.txn, reading.txn, Why(WR, name, None, before)
+                yield append.txn, reading.txn, Dependency(WR, name, None, before)
         # Unread appends are in order of invocation; find the reader's position among them.
         at = bisect_left(writer_numbers, reading.txn.number)
-        yield from _overwritten(key, reading, before, successor, unread if not near else nearest(unread, at))
+        yield from _infer_rw_edges(key, reading, before, successor, unread if not near else select_nearby(unread, at))
 
 
-def nearest(unread: Sequence[T], at: int) -> Sequence[T]:
+def select_nearby(unread: Sequence[T], at: int) -> Sequence[T]:
     """Return the first NEARBY_APPENDS items, and as many on each side of position `at`."""
-    return [*unread[:NEAR], *unread[max(NEAR, at - NEAR) : at + NEAR]]
+    return [*unread[:NEARBY_APPENDS], *unread[max(NEARBY_APPENDS, at - NEARBY_APPENDS) : at + NEARBY_APPENDS]]
 
 
-def _followers(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
+def _map_successors(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
     """Map each element to the next committed element in the version order, or to None. The key None stands for the empty list."""
     successor: dict[Hashable, Hashable] = {}
     following: Hashable = None
@@ -115,16 +115,16 @@ def _followers(key: Key, committed: set[Hashable]) -> dict[Hashable, Hashable]:
     return successor
 
 
-def _overwritten(
+def _infer_rw_edges(
     key: Key, reading: Reading, before: Hashable, successor: dict[Hashable, Hashable], unread: Sequence[tuple[Txn, Hashable]]
-) -> Iterator[tuple[Txn, Txn, Why]]:
+) -> Iterator[tuple[Txn, Txn, Dependency]]:
     """Yield the rw edges from a read that ends with `before`: to the next version's writer, or else to all unread appends."""
     # The read contradicts the version order, so its successor is unknown.
     if before not in successor:
         return
     following = successor[before]
     if following is not None:
-        yield reading.txn, key.appends[following].txn, Why(RW, key.name, before, following)
+        yield reading.txn, key.appends[following].txn, Dependency(RW, key.name, before, following)
     else:
         for writer, element in unread:
-            yield reading.txn, writer, Why(RW, key.name, before, element, unread=True)
+            yield reading.txn, writer, Dependency(RW, key.name, before, element, unread=True)

@@ -23,7 +23,7 @@ WW, WR, RW = 0, 1, 2
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _add(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-untyped-def]
+def _add_edge(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-untyped-def]
     """Store the edge s -> t of kind k unless it is a self-loop or real time implies it. Return the new number of edges."""
     if s == t or ret[s] < call[t]:
         return edges
@@ -32,7 +32,7 @@ def _add(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-un
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _own(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
+def _own_unread_range(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
     """Return the first and last index in `listed` of t's own unread appends to key k, or (-1, -1) if it has none."""
     low = high = -1
     for m in range(first[t], first[t] + size[t]):
@@ -44,12 +44,12 @@ def _own(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _climb(t, k, edge_kind, row, edges, source, target, kind, up, down, begin):  # type: ignore[no-untyped-def]
+def _link_to_unread(t, k, edge_kind, row, edges, source, target, kind, up, down, begin):  # type: ignore[no-untyped-def]
     """Link t through the ladders to all unread appends of key k except its own. Return the new number of edges."""
     first, size, f, key, place = row
     if begin[k] == begin[k + 1]:
         return edges
-    low, high = _own(t, k, first, size, f, key, place)
+    low, high = _own_unread_range(t, k, first, size, f, key, place)
     if low < 0:
         source[edges], target[edges], kind[edges] = t, up + begin[k], edge_kind
         return edges + 1
@@ -63,7 +63,7 @@ def _climb(t, k, edge_kind, row, edges, source, target, kind, up, down, begin): 
 
 
 @njit(cache=True, nogil=True)
-def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, listed, source, target, kind):  # type: ignore[no-untyped-def]
+def fill_graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, listed, source, target, kind):  # type: ignore[no-untyped-def]
     """Write the edges of good keys to `source`, `target` and `kind`, and return their number.
 
     The vertices are the transactions, then the two ladders. Edges that real time implies are left out.
@@ -76,9 +76,9 @@ def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, 
             continue
         # ww edges along the version order, and from its last writer to the unread appends.
         for j in range(offset[k] + 1, offset[k + 1]):
-            edges = _add(source, target, kind, edges, owner[placed[j - 1]], owner[placed[j]], WW, call, ret)
+            edges = _add_edge(source, target, kind, edges, owner[placed[j - 1]], owner[placed[j]], WW, call, ret)
         if offset[k + 1] > offset[k]:
-            edges = _climb(owner[placed[offset[k + 1] - 1]], k, WW, row, edges, source, target, kind, up, down, begin)
+            edges = _link_to_unread(owner[placed[offset[k + 1] - 1]], k, WW, row, edges, source, target, kind, up, down, begin)
         # The ladders: each helper leads to its own writer and to the next helper in its direction.
         for j in range(begin[k], begin[k + 1]):
             for helper in (up + j, down + j):
@@ -98,16 +98,16 @@ def graph(call, ret, row, length, owner, committed, bad, offset, placed, begin, 
             # The read is a prefix of the order, so it saw placed[at - 1] last and missed placed[at].
             at = offset[k] + length[m]
             if length[m] > 0:
-                edges = _add(source, target, kind, edges, owner[placed[at - 1]], t, WR, call, ret)
+                edges = _add_edge(source, target, kind, edges, owner[placed[at - 1]], t, WR, call, ret)
             if at < offset[k + 1]:
-                edges = _add(source, target, kind, edges, t, owner[placed[at]], RW, call, ret)
+                edges = _add_edge(source, target, kind, edges, t, owner[placed[at]], RW, call, ret)
             else:
-                edges = _climb(t, k, RW, row, edges, source, target, kind, up, down, begin)
+                edges = _link_to_unread(t, k, RW, row, edges, source, target, kind, up, down, begin)
     return edges
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _note(found, recorded, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
+def _record_edge(found, recorded, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
     """Store an edge if it lies inside a component and `found` has room. Return the number of such edges, stored or not."""
     if s == t or component[s] != component[t]:
         return recorded
@@ -118,7 +118,7 @@ def _note(found, recorded, component, s, t, kind, before, element, at):  # type:
 
 
 @njit(cache=True, nogil=True)
-def named(row, length, owner, committed, bad, offset, placed, begin, listed, component, cyclic, near, most, found):  # type: ignore[no-untyped-def]
+def collect_cycle_edges(row, length, owner, committed, bad, offset, placed, begin, listed, component, cyclic, near, most, found):  # type: ignore[no-untyped-def]
     """Write the edges of good keys that lie inside components to `found`, and return their number.
 
     A row is (from, to, kind, the previous append or -1, the append that shows the edge, a tie-breaker within its kind and key). If the
@@ -132,11 +132,11 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
             continue
         for j in range(offset[k] + 1, offset[k + 1]):
             a, b = placed[j - 1], placed[j]
-            recorded = _note(found, recorded, component, owner[a], owner[b], WW, a, b, j - offset[k])
+            recorded = _record_edge(found, recorded, component, owner[a], owner[b], WW, a, b, j - offset[k])
         a = placed[offset[k + 1] - 1]
         for j in range(begin[k], begin[k + 1]):
             at = offset[k + 1] - offset[k] + j - begin[k]
-            recorded = _note(found, recorded, component, owner[a], owner[listed[j]], WW, a, listed[j], at)
+            recorded = _record_edge(found, recorded, component, owner[a], owner[listed[j]], WW, a, listed[j], at)
     for t in range(len(first)):
         if not cyclic[t] or not committed[t]:
             continue
@@ -147,9 +147,9 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
             at = offset[k] + length[m]
             a = placed[at - 1] if length[m] > 0 else np.int32(-1)
             if a >= 0:
-                recorded = _note(found, recorded, component, owner[a], t, WR, -1, a, m)
+                recorded = _record_edge(found, recorded, component, owner[a], t, WR, -1, a, m)
             if at < offset[k + 1]:
-                recorded = _note(found, recorded, component, t, owner[placed[at]], RW, a, placed[at], m)
+                recorded = _record_edge(found, recorded, component, t, owner[placed[at]], RW, a, placed[at], m)
             else:
                 low, end = begin[k], begin[k + 1]
                 pairs += end - low
@@ -169,7 +169,7 @@ def named(row, length, owner, committed, bad, offset, placed, begin, listed, com
                     head_end, window_start = min(end, low + near), max(low + near, place - near)
                     end = min(end, place + near)
                 for j in range(low, head_end):
-                    recorded = _note(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
+                    recorded = _record_edge(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
                 for j in range(window_start, end):
-                    recorded = _note(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
+                    recorded = _record_edge(found, recorded, component, t, owner[listed[j]], RW, a, listed[j], m)
     return recorded

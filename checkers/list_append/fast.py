@@ -18,23 +18,23 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.list_append.arrays import Lists
-from splitbrain.checkers.transactions.whole_graph import Components, Graph
-from splitbrain.harness.compiled.threads import in_parts
+from splitbrain.checkers.list_append.arrays import ListArrays
+from splitbrain.checkers.transactions.array_graph import Components, Graph
+from splitbrain.harness.compiled.parallel import run_in_parts
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
     Ints = NDArray[np.int64]
-    Shorts = NDArray[np.int32]
+    Int32s = NDArray[np.int32]
     Flags = NDArray[np.bool_]
 
-MOST_EDGES = 30_000_000  # inside components; more would not fit in memory as Python objects
-Repeated = tuple[int, int]
+MAX_EDGES = 30_000_000  # inside components; more would not fit in memory as Python objects
+RepeatedAppend = tuple[int, int]
 
 
-class Orders(NamedTuple):
+class VersionOrders(NamedTuple):
     """The version orders and other facts derived from the appends and reads. Appends and reads are micro-op indices.
 
     owner, final    per micro-op: its transaction (-1 if none uses it); whether it is that transaction's last append to the key
@@ -47,33 +47,33 @@ class Orders(NamedTuple):
     observed        whether an acknowledged transaction read anything
     """
 
-    owner: Shorts
+    owner: Int32s
     final: Flags
     committed: Flags
     best: Ints
     bad: Flags
     offset: Ints
-    placed: Shorts
+    placed: Int32s
     begin: Ints
-    listed: Shorts
-    place: Shorts
+    listed: Int32s
+    place: Int32s
     observed: bool
 
 
-class Sifted(NamedTuple):
+class Suspects(NamedTuple):
     """`odd`: the transactions that the plain rules must check. `half`: (writer, reader, key) of each intermediate read of a good key."""
 
     odd: Ints
     half: Ints
 
 
-def facts_of(lists: Lists) -> dict[str, Any]:
+def count_facts(lists: ListArrays) -> dict[str, Any]:
     """Return the counts of transactions, outcomes and keys for the verdict."""
     outcomes = [int((lists.outcome == kind).sum()) for kind in range(4)]
     return {"txns": len(lists.call), "ok": outcomes[1], "fail": outcomes[2], "info": outcomes[3], "keys": int((lists.rank >= 0).sum())}
 
 
-def orders_of(lists: Lists) -> Orders | Repeated:
+def infer_version_orders(lists: ListArrays) -> VersionOrders | RepeatedAppend:
     """Infer the version orders. If an element is appended twice to a key, return the first two such appends instead."""
     import numpy as np
 
@@ -84,49 +84,49 @@ def orders_of(lists: Lists) -> Orders | Repeated:
     owner, final = np.full(count, -1, np.int32), np.zeros(count, np.bool_)
     # A hash table from (key, element) to its append, at most half full.
     table = np.full(1 << max(4, int(2 * np.count_nonzero(lists.f)).bit_length()), -1, np.int32)
-    first, second = kernels.note_appends(*row, lists.value, owner, final, table, np.full(keys, -1, np.int64))
+    first, second = kernels.index_appends(*row, lists.value, owner, final, table, np.full(keys, -1, np.int64))
     if first >= 0:
         return first, second
     committed = np.zeros(len(lists.call), np.bool_)
     reads = (lists.start, lists.length, lists.elements)
-    kernels.commit(lists.outcome, *row, lists.value, *reads, owner, table, committed, keys)
+    kernels.mark_committed(lists.outcome, *row, lists.value, *reads, owner, table, committed, keys)
     best, bad = np.full(keys, -1, np.int64), np.zeros(keys, np.bool_)
-    observed = kernels.longest(lists.outcome, *row, lists.length, committed, best)
-    kernels.agree(*row, *reads, committed, best, bad)
+    observed = kernels.find_longest_reads(lists.outcome, *row, lists.length, committed, best)
+    kernels.mark_conflicting_keys(*row, *reads, committed, best, bad)
     offset = np.zeros(keys + 1, np.int64)
     np.cumsum(np.where(best >= 0, lists.length[best], 0), out=offset[1:])
     placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
 
     def order(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
         key_range = slice(*np.searchsorted(offset[:-1], (low, high)))
-        kernels.order(
+        kernels.fill_version_orders(
             lists.key, lists.value, *reads, owner, committed, table, best[key_range], bad[key_range], offset[key_range], placed, place
         )
 
-    in_parts(order, len(placed))
+    run_in_parts(order, len(placed))
     begin = np.zeros(keys + 1, np.int64)
     kernels.count_unread(*row, committed, bad, place, begin[1:])
     np.cumsum(begin, out=begin)
     listed = np.empty(begin[-1], np.int32)
-    kernels.unread(*row, committed, bad, place, begin, listed)
-    return Orders(owner, final, committed, best, bad, offset, placed, begin, listed, place, bool(observed))
+    kernels.list_unread(*row, committed, bad, place, begin, listed)
+    return VersionOrders(owner, final, committed, best, bad, offset, placed, begin, listed, place, bool(observed))
 
 
-def sift(lists: Lists, orders: Orders) -> Sifted:
+def find_suspects(lists: ListArrays, orders: VersionOrders) -> Suspects:
     """Find the intermediate reads, and the transactions that may contradict themselves."""
     import numpy as np
 
     from splitbrain.checkers.list_append import kernels
 
     suspect, intermediate = np.zeros(len(lists.call), np.bool_), np.empty((len(lists.f), 3), np.int64)
-    recorded = kernels.sift(
+    recorded = kernels.mark_suspects(
         lists.outcome, orders.committed, lists.first, lists.size, lists.f, lists.key, lists.value, lists.start, lists.length,
         lists.elements, orders.owner, orders.final, orders.bad, orders.offset, orders.placed, orders.place, suspect, intermediate,
     )  # fmt: skip
-    return Sifted(np.flatnonzero(suspect), intermediate[:recorded])
+    return Suspects(np.flatnonzero(suspect), intermediate[:recorded])
 
 
-def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]]) -> Graph:
+def build_dependency_graph(lists: ListArrays, orders: VersionOrders, others: Sequence[tuple[int, int, int]]) -> Graph:
     """Build the dependency graph. `others` are the edges (from, to, kind) of the bad keys."""
     import numpy as np
 
@@ -135,7 +135,7 @@ def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]
     capacity = len(orders.placed) + 3 * len(lists.f) + 2 * lists.keys + 4 * len(orders.listed) + len(others)
     source, target, kind = np.empty(capacity, np.int32), np.empty(capacity, np.int32), np.empty(capacity, np.int8)
     row = (lists.first, lists.size, lists.f, lists.key, orders.place)
-    edges = edge_kernels.graph(
+    edges = edge_kernels.fill_graph(
         lists.call, lists.ret, row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed,
         orders.begin, orders.listed, source, target, kind,
     )  # fmt: skip
@@ -146,7 +146,7 @@ def graph_of(lists: Lists, orders: Orders, others: Sequence[tuple[int, int, int]
     return Graph(len(lists.call) + 2 * len(orders.listed), source[:edges], target[:edges], kind[:edges])
 
 
-class Named(NamedTuple):
+class CycleEdges(NamedTuple):
     """The edges inside components, one per pair of transactions, sorted by source and target.
 
     A row is (from, to, kind, the previous append or -1, the append that shows the edge). For an edge of a bad key, the last column is -1 -
@@ -157,9 +157,9 @@ class Named(NamedTuple):
     near: bool = False
 
 
-def named_edges(
-    lists: Lists, orders: Orders, parts: Components, others: Sequence[tuple[int, int, int]], ranks: Sequence[int]
-) -> Named | None:
+def find_cycle_edges(
+    lists: ListArrays, orders: VersionOrders, parts: Components, others: Sequence[tuple[int, int, int]], ranks: Sequence[int]
+) -> CycleEdges | None:
     """Return the edges inside components with their evidence, or None if there are too many.
 
     Each pair of transactions keeps its first edge by kind, key and position, as in the plain rules. `others` are the edges of bad keys in
@@ -167,22 +167,22 @@ def named_edges(
     """
     import numpy as np
 
-    from splitbrain.checkers.list_append.dependencies import MOST_PAIRS, NEAR
-    from splitbrain.checkers.list_append.edge_kernels import named
+    from splitbrain.checkers.list_append.dependencies import MAX_PAIRS, NEARBY_APPENDS
+    from splitbrain.checkers.list_append.edge_kernels import collect_cycle_edges
 
     row = (lists.first, lists.size, lists.f, lists.key, orders.place)
     found, recorded, near = np.empty((1 << 16, 6), np.int64), 1 << 62, 0
     # Retry with only nearby appends if there are too many pairs, or with a larger array. 1 << 62 marks the first try.
     while recorded < 0 or recorded > len(found):
         if recorded < 0:
-            near = NEAR
+            near = NEARBY_APPENDS
         elif recorded != 1 << 62:
             found = np.empty((recorded, 6), np.int64)
-        recorded = named(
+        recorded = collect_cycle_edges(
             row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed, orders.begin, orders.listed,
-            parts.component, parts.cyclic, near, MOST_PAIRS, found,
+            parts.component, parts.cyclic, near, MAX_PAIRS, found,
         )  # fmt: skip
-        if recorded > MOST_EDGES:
+        if recorded > MAX_EDGES:
             return None
     found = found[:recorded]
     rank = lists.rank[lists.key[found[:, 4]]]
@@ -196,4 +196,4 @@ def named_edges(
     found = found[by, :5]
     first_of_pair = np.ones(len(found), np.bool_)
     first_of_pair[1:] = (found[1:, 0] != found[:-1, 0]) | (found[1:, 1] != found[:-1, 1])
-    return Named(found[first_of_pair], near > 0)
+    return CycleEdges(found[first_of_pair], near > 0)

@@ -19,11 +19,11 @@ from splitbrain.harness.compiled.kernels import njit
 READ, APPEND = 0, 1
 OK, FAIL, INFO = 1, 2, 3
 SCALAR = -2  # the length of a read that returned a single value instead of a list
-WIDE = 64  # transactions with more micro-ops are left to the plain rules
+MAX_MOPS = 64  # transactions with more micro-ops are left to the plain rules
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _slot(table, key, value):  # type: ignore[no-untyped-def]
+def _hash_slot(table, key, value):  # type: ignore[no-untyped-def]
     """Return the first hash slot for an append. Consecutive elements of a key get adjacent slots."""
     block = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 5) * np.uint64(0xC2B2AE3D27D4EB4F))
     block = (block ^ (block >> np.uint64(29))) * np.uint64(0xBF58476D1CE4E5B9)
@@ -31,9 +31,9 @@ def _slot(table, key, value):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _find(table, keys, values, key, value):  # type: ignore[no-untyped-def]
+def _find_append(table, keys, values, key, value):  # type: ignore[no-untyped-def]
     """Return the micro-op that appended the element to the key, or -1."""
-    slot = _slot(table, key, value)
+    slot = _hash_slot(table, key, value)
     while table[slot] >= 0:
         a = table[slot]
         if keys[a] == key and values[a] == value:
@@ -43,7 +43,7 @@ def _find(table, keys, values, key, value):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def settle(outcome, first, size, f, key, length, rank):  # type: ignore[no-untyped-def]
+def normalize_reads(outcome, first, size, f, key, length, rank):  # type: ignore[no-untyped-def]
     """Normalise read lengths by outcome, and rank the keys by first use. Return False if a micro-op is not a list operation.
 
     In an ok transaction null is the empty list. The reads of a failed transaction have no result.
@@ -62,7 +62,7 @@ def settle(outcome, first, size, f, key, length, rank):  # type: ignore[no-untyp
 
 
 @njit(cache=True, nogil=True)
-def note_appends(first, size, f, key, value, owner, final, table, last):  # type: ignore[no-untyped-def]
+def index_appends(first, size, f, key, value, owner, final, table, last):  # type: ignore[no-untyped-def]
     """Fill `owner`, `final` and `table`. Return the first two appends of the same element to a key, or (-1, -1).
 
     `last` is scratch space for each key's latest append so far.
@@ -73,7 +73,7 @@ def note_appends(first, size, f, key, value, owner, final, table, last):  # type
             if f[m] != APPEND:
                 continue
             k = key[m]
-            slot = _slot(table, k, value[m])
+            slot = _hash_slot(table, k, value[m])
             while table[slot] >= 0:
                 a = table[slot]
                 if key[a] == k and value[a] == value[m]:
@@ -88,7 +88,7 @@ def note_appends(first, size, f, key, value, owner, final, table, last):  # type
 
 
 @njit(cache=True, nogil=True)
-def commit(outcome, first, size, f, key, value, start, length, elements, owner, table, committed, keys):  # type: ignore[no-untyped-def]
+def mark_committed(outcome, first, size, f, key, value, start, length, elements, owner, table, committed, keys):  # type: ignore[no-untyped-def]
     """Mark the committed transactions: the ok ones, and those with unknown outcome whose element a committed one read."""
     # Per key: the longest slice of `elements` scanned so far. A read that shares it scans only the rest.
     seen_start, seen_length = np.full(keys, -1, np.int64), np.zeros(keys, np.int64)
@@ -114,7 +114,7 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
                 continue
             begin = seen_length[k] if seen_start[k] == start[m] else 0
             for j in range(begin, length[m]):
-                a = _find(table, key, value, k, elements[start[m] + j])
+                a = _find_append(table, key, value, k, elements[start[m] + j])
                 if a >= 0 and outcome[owner[a]] == INFO and not committed[owner[a]]:
                     committed[owner[a]] = True
                     waiting[count] = owner[a]
@@ -124,7 +124,7 @@ def commit(outcome, first, size, f, key, value, start, length, elements, owner, 
 
 
 @njit(cache=True, nogil=True)
-def longest(outcome, first, size, f, key, length, committed, best):  # type: ignore[no-untyped-def]
+def find_longest_reads(outcome, first, size, f, key, length, committed, best):  # type: ignore[no-untyped-def]
     """Fill `best` with each key's first longest committed read. Return whether an ok transaction read anything."""
     observed = False
     for t in range(len(first)):
@@ -139,7 +139,7 @@ def longest(outcome, first, size, f, key, length, committed, best):  # type: ign
 
 
 @njit(cache=True, nogil=True)
-def agree(first, size, f, key, start, length, elements, committed, best, bad):  # type: ignore[no-untyped-def]
+def mark_conflicting_keys(first, size, f, key, start, length, elements, committed, best, bad):  # type: ignore[no-untyped-def]
     """Mark a key as bad if one of its committed reads is not a prefix of the longest."""
     for t in range(len(first)):
         if not committed[t]:
@@ -156,14 +156,14 @@ def agree(first, size, f, key, start, length, elements, committed, best, bad):  
 
 
 @njit(cache=True, nogil=True)
-def order(key, value, start, length, elements, owner, committed, table, best, bad, offset, placed, place):  # type: ignore[no-untyped-def]
+def fill_version_orders(key, value, start, length, elements, owner, committed, table, best, bad, offset, placed, place):  # type: ignore[no-untyped-def]
     """Fill `placed` and `place` from each key's longest read. Mark the key as bad if an element is repeated or has no committed writer."""
     for k in range(len(best)):
         m = best[k]
         if m < 0:
             continue
         for j in range(length[m]):
-            a = _find(table, key, value, key[m], elements[start[m] + j])
+            a = _find_append(table, key, value, key[m], elements[start[m] + j])
             if a < 0 or not committed[owner[a]] or place[a] >= 0:
                 bad[k] = True
                 break
@@ -172,7 +172,7 @@ def order(key, value, start, length, elements, owner, committed, table, best, ba
 
 
 @njit(cache=True, nogil=True)
-def unread(first, size, f, key, committed, bad, place, begin, listed):  # type: ignore[no-untyped-def]
+def list_unread(first, size, f, key, committed, bad, place, begin, listed):  # type: ignore[no-untyped-def]
     """Fill `listed` with each good key's unread committed appends in history order, and set their `place` to -2 - the index there."""
     at = begin[:-1].copy()
     for t in range(len(first)):
@@ -196,7 +196,7 @@ def count_unread(first, size, f, key, committed, bad, place, count):  # type: ig
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _follows(begin, m, f, key, value, start, length, elements):  # type: ignore[no-untyped-def]
+def _is_internally_consistent(begin, m, f, key, value, start, length, elements):  # type: ignore[no-untyped-def]
     """Return whether read m agrees with its transaction's previous read of the key and its appends since then."""
     own, before = 0, -1
     # Walk back to the previous read, matching the transaction's own appends against the end of the list.
@@ -220,7 +220,7 @@ def _follows(begin, m, f, key, value, start, length, elements):  # type: ignore[
 
 
 @njit(cache=True, nogil=True)
-def sift(outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half):  # type: ignore[no-untyped-def]
+def mark_suspects(outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half):  # type: ignore[no-untyped-def]
     """Mark in `odd` the transactions that the plain rules must check for internal, future-read and duplicate-elements.
 
     Store (writer, reader, key) of each intermediate read of a good key in `half`, and return their number.
@@ -231,10 +231,10 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
         for m in range(begin, end):
             if outcome[t] == FAIL or f[m] != READ or length[m] < 0:
                 continue
-            if outcome[t] == INFO or bad[key[m]] or size[t] > WIDE:
+            if outcome[t] == INFO or bad[key[m]] or size[t] > MAX_MOPS:
                 odd[t] = True
             elif not odd[t]:
-                odd[t] = not _follows(begin, m, f, key, value, start, length, elements)
+                odd[t] = not _is_internally_consistent(begin, m, f, key, value, start, length, elements)
                 # A future read: the list contains an element that this transaction appends later.
                 for i in range(m + 1, end):
                     if f[i] == APPEND and key[i] == key[m] and 0 <= place[i] < length[m]:
@@ -255,7 +255,7 @@ def sift(outcome, committed, first, size, f, key, value, start, length, elements
 
 
 @njit(cache=True, nogil=True)
-def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: ignore[no-untyped-def]
+def collect_read_then_append(first, size, f, key, length, committed, bad, cyclic, found):  # type: ignore[no-untyped-def]
     """Store (key, length read, transaction) for each committed transaction in `cyclic` that read a good key first and then appended to it.
 
     Return the number of rows. Two rows with the same key and length are a lost update.
@@ -280,7 +280,7 @@ def lost(first, size, f, key, length, committed, bad, cyclic, found):  # type: i
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _misses(reader, w, visible_key, first, size, f, key, length, place):  # type: ignore[no-untyped-def]
+def _misses_append(reader, w, visible_key, first, size, f, key, length, place):  # type: ignore[no-untyped-def]
     """Return whether the reader missed an element that writer w appended to a key other than `visible_key`."""
     for b in range(first[w], first[w] + size[w]):
         if f[b] != APPEND or key[b] == visible_key:
@@ -292,7 +292,7 @@ def _misses(reader, w, visible_key, first, size, f, key, length, place):  # type
 
 
 @njit(cache=True, nogil=True)
-def fractured(first, size, f, key, length, owner, bad, committed, cyclic, offset, placed, place, mixed, found):  # type: ignore[no-untyped-def]
+def collect_fractured_reads(first, size, f, key, length, owner, bad, committed, cyclic, offset, placed, place, mixed, found):  # type: ignore[no-untyped-def]
     """Store (writer, reader) for each fractured read by a reader in `cyclic` that read only good keys.
 
     Any committed reader of several keys, one of them bad, is marked in `mixed` instead. Return the number of rows, or -1 if `found` is
@@ -323,7 +323,7 @@ def fractured(first, size, f, key, length, owner, bad, committed, cyclic, offset
                 w = owner[placed[offset[key[m]] + j]]
                 if w == t or size[w] < 2 or examined[w] == t:
                     continue
-                if _misses(t, w, key[m], first, size, f, key, length, place):
+                if _misses_append(t, w, key[m], first, size, f, key, length, place):
                     examined[w] = t
                     if recorded == len(found):
                         return -1

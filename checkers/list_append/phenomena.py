@@ -24,7 +24,7 @@ from typing import NamedTuple
 
 from splitbrain.checkers.list_append.versions import Elements, Key, Reading, Versions
 from splitbrain.checkers.transactions.txns import APPEND, Txn
-from splitbrain.harness.op import FAIL, INFO, OK
+from splitbrain.harness.core.op import FAIL, INFO, OK
 
 
 class Finding(NamedTuple):
@@ -37,26 +37,26 @@ class Finding(NamedTuple):
     lists: tuple[Elements, ...] = ()
 
 
-def phenomena(versions: Versions) -> list[Finding]:
+def find_phenomena(versions: Versions) -> list[Finding]:
     """Return all anomalies without a cycle, by transaction and by key in history order."""
-    found = [finding for txn in versions.txns for finding in of_transaction(txn, committed=versions.committed[txn.number])]
-    found += [finding for key in versions.keys.values() for finding in of_key(versions, key)]
-    return found + list(fractured(versions))
+    found = [finding for txn in versions.txns for finding in find_txn_phenomena(txn, committed=versions.committed[txn.number])]
+    found += [finding for key in versions.keys.values() for finding in find_key_phenomena(versions, key)]
+    return found + list(find_fractured_reads(versions))
 
 
-def of_transaction(txn: Txn, *, committed: bool) -> list[Finding]:
+def find_txn_phenomena(txn: Txn, *, committed: bool) -> list[Finding]:
     """Return the anomalies within one transaction."""
-    own = [*_internal(txn), *_future_reads(txn)] if committed else []
-    return own + list(_duplicates(txn))
+    own = [*_find_internal(txn), *_find_future_reads(txn)] if committed else []
+    return own + list(_find_duplicates(txn))
 
 
-def of_key(versions: Versions, key: Key) -> list[Finding]:
+def find_key_phenomena(versions: Versions, key: Key) -> list[Finding]:
     """Return the anomalies in the appends and reads of one key."""
-    found = [*_strange_elements(key), *_intermediate(key), *_dirty_updates(versions, key)]
-    return [*found, *_incompatible(key), *_lost_updates(key)]
+    found = [*_find_uncommitted_elements(key), *_find_intermediate_reads(key), *_find_dirty_updates(versions, key)]
+    return [*found, *_find_incompatible_reads(key), *_find_lost_updates(key)]
 
 
-def _internal(txn: Txn) -> Iterator[Finding]:
+def _find_internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key. Until a key is read, only the end of its list is known."""
     known: dict[Hashable, tuple[bool, Elements]] = {}  # key -> (the whole list is known, list or its end)
     reported: set[Hashable] = set()
@@ -74,7 +74,7 @@ def _internal(txn: Txn) -> Iterator[Finding]:
         known[mop.key] = (True, mop.value)
 
 
-def _future_reads(txn: Txn) -> Iterator[Finding]:
+def _find_future_reads(txn: Txn) -> Iterator[Finding]:
     later: dict[Hashable, set[Hashable]] = {}
     reported = set()
     for mop in reversed(txn.mops):
@@ -87,7 +87,7 @@ def _future_reads(txn: Txn) -> Iterator[Finding]:
                 yield Finding("future-read", (txn,), mop.key, element, (mop.value,))
 
 
-def _duplicates(txn: Txn) -> Iterator[Finding]:
+def _find_duplicates(txn: Txn) -> Iterator[Finding]:
     for mop in txn.mops:
         if mop.kind == APPEND or not mop.value or len(set(mop.value)) == len(mop.value):
             continue
@@ -99,7 +99,7 @@ def _duplicates(txn: Txn) -> Iterator[Finding]:
             seen.add(element)
 
 
-def _strange_elements(key: Key) -> Iterator[Finding]:
+def _find_uncommitted_elements(key: Key) -> Iterator[Finding]:
     """Yield garbage-read and G1a findings, one for each reading transaction and element, from its first read with that element."""
     failed = {element for element, append in key.appends.items() if append.txn.outcome == FAIL}
     uncommitted: dict[Elements, list[Hashable]] = {}
@@ -117,7 +117,7 @@ def _strange_elements(key: Key) -> Iterator[Finding]:
                 yield Finding("garbage-read", (reading.txn,), key.name, element, (reading.elements,))
 
 
-def _intermediate(key: Key) -> Iterator[Finding]:
+def _find_intermediate_reads(key: Key) -> Iterator[Finding]:
     reported: set[tuple[int, Hashable]] = set()
     for reading in key.readings:
         if not reading.elements:
@@ -131,7 +131,7 @@ def _intermediate(key: Key) -> Iterator[Finding]:
             yield Finding("G1b", (append.txn, reading.txn), key.name, element, (reading.elements,))
 
 
-def _dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
+def _find_dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
     dirty: Hashable = None
     for element in key.order:
         append = key.appends.get(element)
@@ -149,7 +149,7 @@ def _dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
             assert append.txn.outcome in (OK, INFO)
 
 
-def _incompatible(key: Key) -> Iterator[Finding]:
+def _find_incompatible_reads(key: Key) -> Iterator[Finding]:
     if key.compatible:
         return
     first: dict[Elements, Reading] = {}
@@ -161,7 +161,7 @@ def _incompatible(key: Key) -> Iterator[Finding]:
             yield Finding("incompatible-order", (first[shorter].txn, first[longer].txn), key.name, None, (shorter, longer))
 
 
-def _lost_updates(key: Key) -> Iterator[Finding]:
+def _find_lost_updates(key: Key) -> Iterator[Finding]:
     updates: dict[Elements, list[Txn]] = {}
     reported: set[int] = set()
     for reading in key.readings:
@@ -177,7 +177,7 @@ def _lost_updates(key: Key) -> Iterator[Finding]:
             yield Finding("lost-update", tuple(txns), key.name, None, (elements,))
 
 
-def fractured(versions: Versions, readers: Container[int] | None = None) -> Iterator[Finding]:
+def find_fractured_reads(versions: Versions, readers: Container[int] | None = None) -> Iterator[Finding]:
     """Yield one fractured read per reader and writer, with the first key that shows the writer and the first other key that misses it."""
     reads: dict[int, list[tuple[Hashable, Reading]]] = {}
     for name, key in versions.keys.items():
@@ -194,12 +194,12 @@ def fractured(versions: Versions, readers: Container[int] | None = None) -> Iter
                 if append is not None and append.txn.number in multi_key_writers and append.txn.number != number:
                     seen.setdefault(append.txn.number, {}).setdefault(name, element)
         for writer, visible in seen.items():
-            missing = _missing(versions.numbered[writer], readings, visible) if versions.committed[writer] else None
+            missing = _find_missed_append(versions.numbered[writer], readings, visible) if versions.committed[writer] else None
             if missing is not None:
                 yield missing
 
 
-def _missing(writer: Txn, readings: Sequence[tuple[Hashable, Reading]], visible: dict[Hashable, Hashable]) -> Finding | None:
+def _find_missed_append(writer: Txn, readings: Sequence[tuple[Hashable, Reading]], visible: dict[Hashable, Hashable]) -> Finding | None:
     for mop in writer.mops:
         other = next((key for key in visible if key != mop.key), None)
         if mop.kind != APPEND or other is None:

@@ -13,20 +13,20 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.list_append.events import ASSUMED, Events, Following, Line
+from splitbrain.checkers.list_append.event_order import ASSUMED, EventGraph, Following, RefutationLine
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import implied, ruled_out
 from splitbrain.checkers.transactions.edges import KINDS
-from splitbrain.checkers.transactions.proof import cycle_type
+from splitbrain.checkers.transactions.verifier import classify_cycle
 from splitbrain.checkers.transactions.txns import Txn
 
 # Strongest first; the value is the order that counts in addition to dependencies.
-SNAPSHOTS = {"strong-snapshot-isolation": "realtime", "strong-session-snapshot-isolation": "process", "snapshot-isolation": ""}
-FAMILY = frozenset({*SNAPSHOTS, "consistent-view"})
+SNAPSHOT_ORDERS = {"strong-snapshot-isolation": "realtime", "strong-session-snapshot-isolation": "process", "snapshot-isolation": ""}
+SNAPSHOT_MODELS = frozenset({*SNAPSHOT_ORDERS, "consistent-view"})
 Tie = tuple[Hashable, list[int]]  # a key, and the committed transactions with unread appends to it, ascending
 
 
-class Unsettled(NamedTuple):
+class UndecidedModels(NamedTuple):
     """The undecided models, and two transactions on whose order they depend."""
 
     models: frozenset[str]
@@ -40,7 +40,7 @@ class Unsettled(NamedTuple):
         return f"{ops} appended to one key, no read shows which came first, and with rw edges each order may close a forbidden cycle"
 
 
-class Refuted(NamedTuple):
+class Refutation(NamedTuple):
     """A refutation: both orders of two transactions close a cycle.
 
     type    the type of the cycles if they all have the same one, else not-snapshot-isolated
@@ -51,7 +51,7 @@ class Refuted(NamedTuple):
 
     type: str
     models: frozenset[str]
-    lines: list[Line]
+    lines: list[RefutationLine]
     keys: dict[tuple[int, int], Hashable]
 
     @property
@@ -60,50 +60,50 @@ class Refuted(NamedTuple):
         return {(source, target) for line in self.lines for source, kind, target in line.steps if kind != ASSUMED}
 
 
-class Settled(NamedTuple):
+class SnapshotResult(NamedTuple):
     """The undecided models (`open`) and the refutation, each None if there is none."""
 
-    open: Unsettled | None = None
-    refuted: Refuted | None = None
+    open: UndecidedModels | None = None
+    refuted: Refutation | None = None
 
 
-def ties(versions: Versions) -> list[Tie]:
+def find_ties(versions: Versions) -> list[Tie]:
     """Return the keys that have unread appends by several transactions, with those transactions."""
     writers = [(key.name, sorted({txn.number for txn, _ in versions.unread(key)})) for key in versions.keys.values()]
     return [tie for tie in writers if len(tie[1]) > 1]
 
 
-def settle(
+def decide_snapshot_models(
     txns: Sequence[Txn], groups: Sequence[Sequence[int]], following: Following, ties: Sequence[Tie], violated: frozenset[str]
-) -> Settled:
+) -> SnapshotResult:
     """Decide the snapshot models from the possible orders of tied transactions.
 
     `groups` are the cyclic components, `following` their dependencies, and `violated` the models that are already ruled out.
     """
-    tied = _by_component(groups, ties)
+    tied = _split_by_component(groups, ties)
     if not tied:
-        return Settled()
+        return SnapshotResult()
     holding, refuted = frozenset[str](), None
-    for model, order in SNAPSHOTS.items():
+    for model, order in SNAPSHOT_ORDERS.items():
         if model in violated:
             continue
         fits = True
         for place, component_ties in sorted(tied.items()):
-            events = Events(txns, groups[place], following, order)
+            events = EventGraph(txns, groups[place], following, order)
             if not events.can_order(component_ties):
                 fits = False
                 if events.lines:  # refuting a weaker model also refutes the stronger ones
-                    refuted = _refuted(events.lines, ties)
+                    refuted = _build_refutation(events.lines, ties)
                     break
         if fits:
             holding = implied([model])
             break
-    undecided = FAMILY - violated - holding - (refuted.models if refuted else frozenset())
+    undecided = SNAPSHOT_MODELS - violated - holding - (refuted.models if refuted else frozenset())
     first, second = min(tied.items())[1][0][:2]
-    return Settled(Unsettled(undecided, txns[first], txns[second]) if undecided else None, refuted)
+    return SnapshotResult(UndecidedModels(undecided, txns[first], txns[second]) if undecided else None, refuted)
 
 
-def _by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:
+def _split_by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[int, list[list[int]]]:
     """Split the ties by component, keeping the parts with at least two transactions."""
     component = {number: place for place, members in enumerate(groups) for number in members}
     tied: dict[int, list[list[int]]] = {}
@@ -118,8 +118,8 @@ def _by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) -> dict[
     return tied
 
 
-def _refuted(lines: list[Line], ties: Iterable[Tie]) -> Refuted:
-    types = {cycle_type([{"kind": KINDS[max(kind, 0)]} for _, kind, _ in line.steps]) for line in lines}
+def _build_refutation(lines: list[RefutationLine], ties: Iterable[Tie]) -> Refutation:
+    types = {classify_cycle([{"kind": KINDS[max(kind, 0)]} for _, kind, _ in line.steps]) for line in lines}
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
     models = frozenset.intersection(*(ruled_out([type_]) for type_ in types))
@@ -128,4 +128,4 @@ def _refuted(lines: list[Line], ties: Iterable[Tie]) -> Refuted:
     for key, numbers in ties:
         inside = set(numbers)
         keys.update({pair: key for pair in wanted if pair not in keys and inside.issuperset(pair)})
-    return Refuted((bases.pop() if len(bases) == 1 else "not-snapshot-isolated") + suffix, models, lines, keys)
+    return Refutation((bases.pop() if len(bases) == 1 else "not-snapshot-isolated") + suffix, models, lines, keys)

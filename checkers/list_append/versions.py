@@ -14,7 +14,7 @@ from collections.abc import Collection, Hashable, Iterable, Mapping, MutableSequ
 from typing import NamedTuple
 
 from splitbrain.checkers.transactions.txns import APPEND, Txn
-from splitbrain.harness.op import INFO, OK
+from splitbrain.harness.core.op import INFO, OK
 
 Elements = tuple[Hashable, ...]
 

@@ -21,9 +21,9 @@ Source: Jepsen's Kafka workload (Redpanda, Kafka, Bufstream).
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
     "log": Model(
@@ -34,4 +34,4 @@ MODELS = {
     )
 }
 
-__getattr__ = late(__name__, Log="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, Log="checker", verify_witness="witness")

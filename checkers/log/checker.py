@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import ClassVar
 
-from splitbrain.checkers.findings import Findings, broken_by, unordered
-from splitbrain.checkers.log.cycles import dependencies, find
-from splitbrain.checkers.log.logs import Logs, Named
-from splitbrain.checkers.log.ops import read
-from splitbrain.checkers.log.reach import all_findings, figures
+from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
+from splitbrain.checkers.log.cycles import infer_dependencies, find_log_cycles
+from splitbrain.checkers.log.logs import Logs, KeyValue
+from splitbrain.checkers.log.ops import read_log_ops
+from splitbrain.checkers.log.progress import collect_findings, consumer_metrics
 from splitbrain.checkers.log.rules import (  # fmt: skip
     DUPLICATE,
     G1A,
@@ -32,14 +32,14 @@ from splitbrain.checkers.log.rules import (  # fmt: skip
     UNSEEN,
     Finding,
 )
-from splitbrain.checkers.log.story import tell, tell_cycle
+from splitbrain.checkers.log.explanation import explain_finding, explain_cycle
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES
 from splitbrain.checkers.transactions.edges import WW
-from splitbrain.checkers.transactions.txns import show
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.transactions.txns import format_value
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
 SEVERITY = (
     INCONSISTENT, GARBAGE, LOST, DUPLICATE, G1A, PRECOMMITTED, POLL_SKIP, POLL_BACK, INT_POLL_SKIP, INT_POLL_BACK, SEND_BACK, INT_SEND_BACK,
@@ -65,40 +65,40 @@ class Log:
 
         Counts are of findings, including allowed ones, or of components for cycle types.
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        logs = Logs(read(history))
-        found, unseen_values = all_findings(logs, self.final, context.unfinished)
+        logs = Logs(read_log_ops(history))
+        found, unseen_values = collect_findings(logs, self.final, context.unfinished)
         findings = Findings(context.expected, SEVERITY)
         for one in found:
-            models = broken_by(one.type) if one.type in (G1A, GARBAGE) else ()
-            findings.add(one.type, models, partial(tell, one, logs), always=True, allowed=one.allowed)
-        _look_for_cycles(logs, findings)
+            models = find_models_ruled_out(one.type) if one.type in (G1A, GARBAGE) else ()
+            findings.add(one.type, models, partial(explain_finding, one, logs), always=True, allowed=one.allowed)
+        _add_cycles(logs, findings)
         facts = {
             "ops": len(logs.ops),
             "keys": len({key for key, _ in logs.senders} | logs.at.keys()),
             "values": len(logs.places),
             "acknowledged": sum(any(sender.ok for sender in senders) for senders in logs.senders.values()),
-            **figures(logs, unseen_values),
+            **consumer_metrics(logs, unseen_values),
         }
-        return findings.verdict(facts, _unknown(logs, unseen_values, found))
+        return findings.verdict(facts, _unknown_reason(logs, unseen_values, found))
 
 
-def _look_for_cycles(logs: Logs, findings: Findings) -> None:
+def _add_cycles(logs: Logs, findings: Findings) -> None:
     """Add the cycles. Those made of polls are violations if the model forbids them; those that need the log's order are allowed."""
-    polled, with_log_order = dependencies(logs)
-    for cycle in find(logs, polled):
-        findings.add(cycle.type, broken_by(cycle.type), partial(tell_cycle, cycle, logs, polled))
-    for cycle in find(logs, with_log_order):
+    polled, with_log_order = infer_dependencies(logs)
+    for cycle in find_log_cycles(logs, polled):
+        findings.add(cycle.type, find_models_ruled_out(cycle.type), partial(explain_cycle, cycle, logs, polled))
+    for cycle in find_log_cycles(logs, with_log_order):
         if any(kind == WW for _, kind, _ in cycle.steps):
-            findings.add(cycle.type, [], partial(tell_cycle, cycle, logs, with_log_order), allowed=True)
+            findings.add(cycle.type, [], partial(explain_cycle, cycle, logs, with_log_order), allowed=True)
 
 
-def _unknown(logs: Logs, unseen_values: Sequence[Named], found: Sequence[Finding]) -> str:
+def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], found: Sequence[Finding]) -> str:
     if logs.repeated:
         (key, value), senders = next(iter(logs.repeated.items()))
         calls = " and ".join(f"#{sender.call}" for sender in senders[:2])
-        return f"{show(value)} is sent to {show(key)} twice ({calls}): a poll of it does not show which one it saw"
+        return f"{format_value(value)} is sent to {format_value(key)} twice ({calls}): a poll of it does not show which one it saw"
     if not logs.read:
         return "no successful poll returned a value, so nothing was observed"
     undecided_count = len(unseen_values) - sum(one.type == UNSEEN for one in found)
@@ -106,5 +106,5 @@ def _unknown(logs: Logs, unseen_values: Sequence[Named], found: Sequence[Finding
         seen = {(one.key, one.values[0]) for one in found if one.type == UNSEEN}
         key, value = next(name for name in unseen_values if name not in seen)
         call = next(sender.call for sender in logs.senders[key, value] if sender.ok)
-        return f"{undecided_count} acknowledged values were never polled (first {show(value)} of {show(key)}, #{call}), and no poll went past them"
+        return f"{undecided_count} acknowledged values were never polled (first {format_value(value)} of {format_value(key)}, #{call}), and no poll went past them"
     return ""

@@ -13,13 +13,13 @@ from typing import NamedTuple
 
 from splitbrain.checkers.log.logs import Logs
 from splitbrain.checkers.transactions.components import cyclic_components, strong_components, with_real_time
-from splitbrain.checkers.transactions.cycles import Cycle, cycles
-from splitbrain.checkers.transactions.edges import WR, WW, group
-from splitbrain.checkers.transactions.region import Region
+from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
+from splitbrain.checkers.transactions.edges import WR, WW, group_by_source
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import Txn
 
 
-class Why(NamedTuple):
+class Dependency(NamedTuple):
     """The evidence for an edge: the polled value for wr; the value and its predecessor in the log for ww."""
 
     kind: int
@@ -28,17 +28,17 @@ class Why(NamedTuple):
     before: Hashable = None
 
 
-Edges = dict[tuple[int, int], Why]
+Edges = dict[tuple[int, int], Dependency]
 
 
-def dependencies(logs: Logs) -> tuple[Edges, Edges]:
+def infer_dependencies(logs: Logs) -> tuple[Edges, Edges]:
     """Return two graphs, each as (from, to) -> evidence: the wr edges alone, and the ww and wr edges, where ww takes precedence."""
     polled: Edges = {}
     for name, readers in logs.read.items():
         writer = logs.writer(name)
         for reader in readers:
             if writer is not None and writer.number != reader.number:
-                polled.setdefault((writer.number, reader.number), Why(WR, *name))
+                polled.setdefault((writer.number, reader.number), Dependency(WR, *name))
     log_order: Edges = {}
     for key, offsets in logs.at.items():
         for before, after in pairwise(sorted(offsets)):
@@ -48,11 +48,11 @@ def dependencies(logs: Logs) -> tuple[Edges, Edges]:
             first, second = map(logs.writer, pair)
             known = first is not None and second is not None and logs.committed[first.number] and logs.committed[second.number]
             if known and first is not None and second is not None and first.number != second.number:
-                log_order.setdefault((first.number, second.number), Why(WW, key, offsets[after][0], offsets[before][0]))
+                log_order.setdefault((first.number, second.number), Dependency(WW, key, offsets[after][0], offsets[before][0]))
     return polled, {**polled, **log_order}
 
 
-def find(logs: Logs, edges: Edges) -> list[Cycle]:
+def find_log_cycles(logs: Logs, edges: Edges) -> list[Cycle]:
     """Return one shortest cycle of each type in each component."""
     txns = [Txn(op.number, op.process, op.call, op.ret, op.done, op.outcome, ()) for op in logs.ops]
     active = [op.number for op in logs.ops if logs.committed[op.number] and (op.sends or op.polls)]
@@ -61,5 +61,5 @@ def find(logs: Logs, edges: Edges) -> list[Cycle]:
     if not groups:
         return []
     rank = strong_components(graph)
-    following = group(edges)
-    return [cycle for members in groups for cycle in cycles(Region(txns, members, following, rank))]
+    following = group_by_source(edges)
+    return [cycle for members in groups for cycle in find_component_cycles(ComponentGraph(txns, members, following, rank))]

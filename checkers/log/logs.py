@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 
-from splitbrain.checkers.log.ops import LogOp, Polled, Sent, failed
+from splitbrain.checkers.log.ops import LogOp, Polled, Sent, is_failed
 
-Named = tuple[Hashable, Hashable]  # key and value
+KeyValue = tuple[Hashable, Hashable]  # key and value
 
 
 class Logs:
@@ -28,12 +28,12 @@ class Logs:
 
     def __init__(self, ops: Sequence[LogOp]) -> None:
         self.ops = ops
-        self.senders: dict[Named, list[LogOp]] = {}
-        self.failed_senders: dict[Named, list[LogOp]] = {}
-        self.shown: dict[Named, list[LogOp]] = {}
-        self.read: dict[Named, list[LogOp]] = {}
+        self.senders: dict[KeyValue, list[LogOp]] = {}
+        self.failed_senders: dict[KeyValue, list[LogOp]] = {}
+        self.shown: dict[KeyValue, list[LogOp]] = {}
+        self.read: dict[KeyValue, list[LogOp]] = {}
         for op in ops:
-            table = self.failed_senders if failed(op) else self.senders
+            table = self.failed_senders if is_failed(op) else self.senders
             for sent in op.sends:
                 table.setdefault((sent.key, sent.value), []).append(op)
             for name in dict.fromkeys((polled.key, polled.value) for polled in op.polls):
@@ -41,7 +41,7 @@ class Logs:
                 if op.ok:
                     self.read.setdefault(name, []).append(op)
         self.repeated = {name: senders for name, senders in self.senders.items() if len(senders) > 1}
-        self.committed = [op.ok or (not failed(op) and any(self._shows_commit(sent) for sent in op.sends)) for op in ops]
+        self.committed = [op.ok or (not is_failed(op) and any(self._shows_commit(sent) for sent in op.sends)) for op in ops]
         self.at: dict[Hashable, dict[int, list[Hashable]]] = {}
         for op in ops:
             for entry in self._entries(op):
@@ -50,7 +50,7 @@ class Logs:
                     if entry.value not in values:
                         values.append(entry.value)
         self.rank = {key: {offset: i for i, offset in enumerate(sorted(offsets))} for key, offsets in self.at.items()}
-        self.places: dict[Named, list[int]] = {}
+        self.places: dict[KeyValue, list[int]] = {}
         for key, offsets in self.at.items():
             for offset in sorted(offsets):
                 for value in offsets[offset]:
@@ -75,12 +75,12 @@ class Logs:
         places = self.places.get((entry.key, entry.value), ())
         return self.rank[entry.key][places[0]] if len(places) == 1 else None
 
-    def writer(self, name: Named) -> LogOp | None:
+    def writer(self, name: KeyValue) -> LogOp | None:
         """Return the op that sent this value if there is exactly one candidate, else None."""
         senders = self.senders.get(name, ())
         return senders[0] if len(senders) == 1 else None
 
 
-def step(before: int | None, after: int | None) -> int:
+def rank_distance(before: int | None, after: int | None) -> int:
     """Return the distance between two ranks, or 1 if either is unknown."""
     return 1 if before is None or after is None else after - before

@@ -14,16 +14,16 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import NEVER, ident
-from splitbrain.harness.errors import HistoryError
+from splitbrain.checkers.transactions.txns import NEVER, to_hashable
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, INFO, OK
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, INFO, OK
 
-MOVES = frozenset({"send", "poll", "txn"})
-CONSUMES = frozenset({"assign", "subscribe"})
-OTHERS = frozenset({"crash", "debug-partitions", "debug-topic-partitions"})
-WAY_OUT = 'micro-ops are ["send", key, value] and ["poll"]; see docs/checkers.md'
+DATA_OPS = frozenset({"send", "poll", "txn"})
+ASSIGNMENT_OPS = frozenset({"assign", "subscribe"})
+OTHER_OPS = frozenset({"crash", "debug-partitions", "debug-topic-partitions"})
+FORMAT_HINT = 'micro-ops are ["send", key, value] and ["poll"]; see docs/checkers.md'
 
 
 class Sent(NamedTuple):
@@ -83,33 +83,33 @@ class LogOp(NamedTuple):
         return [self.call] if self.done is None else [self.call, self.done]
 
 
-def name_of(key: Any) -> Hashable:
+def canonical_key(key: Any) -> Hashable:
     """Return the canonical form of a key, in which an integer becomes a string as in a JSON object."""
-    return str(key) if type(key) is int else ident(key)
+    return str(key) if type(key) is int else to_hashable(key)
 
 
-@remembered
-def read(history: History) -> list[LogOp]:
+@cached_parser
+def read_log_ops(history: History) -> list[LogOp]:
     """Return the ops in order of invocation. Raise HistoryError for an invalid op."""
-    return [_op(number, call) for number, call in enumerate(history.calls())]
+    return [_parse_op(number, call) for number, call in enumerate(history.calls())]
 
 
-def _op(number: int, call: Call) -> LogOp:
+def _parse_op(number: int, call: Call) -> LogOp:
     invoke, done = call
     outcome = call.outcome
-    if invoke.f not in MOVES | CONSUMES | OTHERS:
-        known = ", ".join(sorted(MOVES | CONSUMES))
-        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({known})", way_out=WAY_OUT)
+    if invoke.f not in DATA_OPS | ASSIGNMENT_OPS | OTHER_OPS:
+        known = ", ".join(sorted(DATA_OPS | ASSIGNMENT_OPS))
+        raise HistoryError(f"op {invoke.index}: {invoke.f!r} is not an op of a log ({known})", way_out=FORMAT_HINT)
     sends: list[Sent] = []
     polls: list[Polled] = []
     blind = False
     keys: list[Hashable] = []
-    if invoke.f in MOVES:
-        sends, polls, blind = _moves(call)
-    elif invoke.f in CONSUMES:
+    if invoke.f in DATA_OPS:
+        sends, polls, blind = _parse_sends_and_polls(call)
+    elif invoke.f in ASSIGNMENT_OPS:
         if not isinstance(invoke.value, list):
-            raise HistoryError(f"op {invoke.index}: {invoke.f} of {str(invoke.value)[:60]!r}, not a list of keys", way_out=WAY_OUT)
-        keys = [name_of(key) for key in invoke.value]
+            raise HistoryError(f"op {invoke.index}: {invoke.f} of {str(invoke.value)[:60]!r}, not a list of keys", way_out=FORMAT_HINT)
+        keys = [canonical_key(key) for key in invoke.value]
     ext = _ext(invoke.ext) | _ext(done.ext if done is not None else None)
     assert isinstance(invoke.process, int)
     return LogOp(
@@ -122,10 +122,10 @@ def _op(number: int, call: Call) -> LogOp:
         outcome,
         sends,
         polls,
-        invoke.f in MOVES and any(mop[0] == "poll" for mop in invoke.value),
+        invoke.f in DATA_OPS and any(mop[0] == "poll" for mop in invoke.value),
         blind,
         keys,
-        frozenset(map(name_of, _rebalanced(ext))),
+        frozenset(map(canonical_key, _rebalanced(ext))),
         bool(ext.get("seek_to_beginning") or ext.get("seek-to-beginning?") or ext.get("seek-to-beginning")),
         invoke.time,
         done.time if done is not None else invoke.time,
@@ -142,63 +142,63 @@ def _rebalanced(ext: dict[str, Any]) -> Iterable[Any]:
         yield from entry.get("keys") or ()
 
 
-def _moves(call: Call) -> tuple[list[Sent], list[Polled], bool]:
+def _parse_sends_and_polls(call: Call) -> tuple[list[Sent], list[Polled], bool]:
     invoke, done = call
-    requested = _mops(invoke.index, invoke.value)
-    returned = _mops(done.index, done.value) if done is not None and isinstance(done.value, list) else requested
+    requested = _validate_mops(invoke.index, invoke.value)
+    returned = _validate_mops(done.index, done.value) if done is not None and isinstance(done.value, list) else requested
     if len(returned) != len(requested):
-        raise HistoryError(f"op {invoke.index}: it requested {len(requested)} micro-ops but completed {len(returned)}", way_out=WAY_OUT)
+        raise HistoryError(f"op {invoke.index}: it requested {len(requested)} micro-ops but completed {len(returned)}", way_out=FORMAT_HINT)
     index = done.index if done is not None else invoke.index
     sends: list[Sent] = []
     polls: list[Polled] = []
     blind = False
     for mop, result in zip(requested, returned, strict=True):
         if mop[0] == "send":
-            sends.append(_sent(index, mop, result))
+            sends.append(_parse_send(index, mop, result))
         elif len(result) > 1 and result[1] is not None:
-            polls += _polled(index, result[1])
+            polls += _parse_poll(index, result[1])
         else:
             blind = True
     return sends, polls, blind
 
 
-def _mops(index: int, value: Any) -> list[list[Any]]:
+def _validate_mops(index: int, value: Any) -> list[list[Any]]:
     if not isinstance(value, list):
-        raise HistoryError(f"op {index}: its value is {str(value)[:60]!r}, not a list of micro-ops", way_out=WAY_OUT)
+        raise HistoryError(f"op {index}: its value is {str(value)[:60]!r}, not a list of micro-ops", way_out=FORMAT_HINT)
     for mop in value:
         well_formed = isinstance(mop, list) and ((len(mop) == 3 and mop[0] == "send") or (len(mop) in (1, 2) and mop[0] == "poll"))
         if not well_formed:
-            raise HistoryError(f"op {index}: {str(mop)[:60]!r} is not a micro-op of a log", way_out=WAY_OUT)
+            raise HistoryError(f"op {index}: {str(mop)[:60]!r} is not a micro-op of a log", way_out=FORMAT_HINT)
     return value
 
 
-def _sent(index: int, mop: list[Any], result: list[Any]) -> Sent:
-    value, completed = ident(mop[2]), result[2] if result[0] == "send" else None
-    if isinstance(completed, list) and len(completed) == 2 and ident(completed[1]) == value:
-        return Sent(name_of(mop[1]), value, _offset(index, completed[0]))
-    if ident(completed) != value:
-        raise HistoryError(f"op {index}: it sent {str(mop[2])[:40]!r} but completed {str(completed)[:40]!r}", way_out=WAY_OUT)
-    return Sent(name_of(mop[1]), value, None)
+def _parse_send(index: int, mop: list[Any], result: list[Any]) -> Sent:
+    value, completed = to_hashable(mop[2]), result[2] if result[0] == "send" else None
+    if isinstance(completed, list) and len(completed) == 2 and to_hashable(completed[1]) == value:
+        return Sent(canonical_key(mop[1]), value, _validate_offset(index, completed[0]))
+    if to_hashable(completed) != value:
+        raise HistoryError(f"op {index}: it sent {str(mop[2])[:40]!r} but completed {str(completed)[:40]!r}", way_out=FORMAT_HINT)
+    return Sent(canonical_key(mop[1]), value, None)
 
 
-def _polled(index: int, returned: Any) -> Iterable[Polled]:
+def _parse_poll(index: int, returned: Any) -> Iterable[Polled]:
     if not isinstance(returned, dict):
         raise HistoryError(
-            f"op {index}: a poll returned {str(returned)[:60]!r}, not a map from key to [offset, value] pairs", way_out=WAY_OUT
+            f"op {index}: a poll returned {str(returned)[:60]!r}, not a map from key to [offset, value] pairs", way_out=FORMAT_HINT
         )
     for key, pairs in returned.items():
         for pair in pairs or ():
             if not isinstance(pair, list) or len(pair) != 2:
-                raise HistoryError(f"op {index}: a poll returned {str(pair)[:60]!r} for {key}, not [offset, value]", way_out=WAY_OUT)
-            yield Polled(name_of(key), ident(pair[1]), _offset(index, pair[0]))
+                raise HistoryError(f"op {index}: a poll returned {str(pair)[:60]!r} for {key}, not [offset, value]", way_out=FORMAT_HINT)
+            yield Polled(canonical_key(key), to_hashable(pair[1]), _validate_offset(index, pair[0]))
 
 
-def _offset(index: int, offset: Any) -> int | None:
+def _validate_offset(index: int, offset: Any) -> int | None:
     if offset is not None and type(offset) is not int:
-        raise HistoryError(f"op {index}: the offset {str(offset)[:40]!r} is not a whole number", way_out=WAY_OUT)
+        raise HistoryError(f"op {index}: the offset {str(offset)[:40]!r} is not a whole number", way_out=FORMAT_HINT)
     return offset
 
 
-def failed(op: LogOp) -> bool:
+def is_failed(op: LogOp) -> bool:
     """Return whether the op certainly had no effect."""
     return op.outcome == FAIL

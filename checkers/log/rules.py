@@ -10,8 +10,8 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import pairwise
 from typing import NamedTuple
 
-from splitbrain.checkers.log.logs import Logs, step
-from splitbrain.checkers.log.ops import LogOp, Polled, Sent, failed
+from splitbrain.checkers.log.logs import Logs, rank_distance
+from splitbrain.checkers.log.ops import LogOp, Polled, Sent, is_failed
 
 INCONSISTENT, DUPLICATE, G1A, GARBAGE, PRECOMMITTED, LOST = (
     "inconsistent-offsets", "duplicate", "G1a", "garbage-read", "precommitted-read", "lost-write",
@@ -35,41 +35,41 @@ class Finding(NamedTuple):
     allowed: bool = False
 
 
-def findings(logs: Logs) -> Iterator[Finding]:
+def find_violations(logs: Logs) -> Iterator[Finding]:
     """Yield all findings except unseen values and cycles."""
-    yield from _offsets(logs)
-    yield from _values(logs)
-    yield from _lost(logs)
+    yield from _check_offsets(logs)
+    yield from _check_values(logs)
+    yield from _find_lost_writes(logs)
     for op in logs.ops:
-        yield from _within(logs, op)
-    yield from _between(logs)
+        yield from _check_within_op(logs, op)
+    yield from _check_between_ops(logs)
 
 
-def _offsets(logs: Logs) -> Iterator[Finding]:
+def _check_offsets(logs: Logs) -> Iterator[Finding]:
     for key, offsets in logs.at.items():
         for offset, values in sorted(offsets.items()):
             if len(values) > 1:
-                ops = tuple(_shows(logs, key, value, offset) for value in values)
+                ops = tuple(_first_op_showing(logs, key, value, offset) for value in values)
                 yield Finding(INCONSISTENT, key, ops, tuple(values), (offset,))
     for (key, value), places in logs.places.items():
         if len(places) > 1 and (key, value) not in logs.repeated:
-            ops = tuple(_shows(logs, key, value, offset) for offset in places)
+            ops = tuple(_first_op_showing(logs, key, value, offset) for offset in places)
             yield Finding(DUPLICATE, key, ops, (value,), tuple(places))
 
 
-def _shows(logs: Logs, key: Hashable, value: Hashable, offset: int) -> LogOp:
+def _first_op_showing(logs: Logs, key: Hashable, value: Hashable, offset: int) -> LogOp:
     """Return the first op that has the value at this offset."""
     candidates: list[LogOp] = [*logs.shown.get((key, value), ()), *logs.senders.get((key, value), ())]
-    having = [op for op in candidates if _has(logs, op, Polled(key, value, offset))]
+    having = [op for op in candidates if _has_entry(logs, op, Polled(key, value, offset))]
     return min(having, key=lambda op: op.number)
 
 
-def _has(logs: Logs, op: LogOp, entry: Polled) -> bool:
+def _has_entry(logs: Logs, op: LogOp, entry: Polled) -> bool:
     entries: list[tuple[object, ...]] = [*op.polls, *(op.sends if logs.committed[op.number] else ())]
     return entry in entries
 
 
-def _values(logs: Logs) -> Iterator[Finding]:
+def _check_values(logs: Logs) -> Iterator[Finding]:
     """Yield the polled values that must not be visible: from a failed send, never sent, or sent by the same transaction."""
     for name, ops in logs.shown.items():
         key, value = name
@@ -96,9 +96,9 @@ def _offsets_of(entries: Sequence[Polled] | Sequence[Sent]) -> dict[tuple[Hashab
     return found
 
 
-def _lost(logs: Logs) -> Iterator[Finding]:
+def _find_lost_writes(logs: Logs) -> Iterator[Finding]:
     """Yield the values that were certainly sent, appear in no poll (not even a failed one), and precede a value that was read."""
-    hidden = _hidden(logs)
+    hidden = _possibly_skipped_ranks(logs)
     bound: dict[Hashable, tuple[int, Hashable]] = {}  # key -> the highest rank that was read, and its value
     for key, value in logs.read:
         if (key, value) not in logs.repeated and (places := logs.places.get((key, value))):
@@ -115,7 +115,7 @@ def _lost(logs: Logs) -> Iterator[Finding]:
             yield Finding(LOST, key, (writer, logs.read[key, later][0]), (value, later))
 
 
-def _hidden(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
+def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
     """Map each key to the rank intervals that a consumer may have passed in a poll with unknown result.
 
     An interval extends from the consumer's last known rank to its next known one.
@@ -127,14 +127,14 @@ def _hidden(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
     since: dict[int, dict[Hashable, int]] = {}  # the same, before the first poll with unknown result
     for op in logs.ops:
         ranks = last.setdefault(op.process, {})
-        if op.f == "crash" or (op.seeks and not failed(op)):
+        if op.f == "crash" or (op.seeks and not is_failed(op)):
             ranks.clear()
             since.pop(op.process, None)
         elif op.blind and not op.ok:
             unsettled = {key: rank for key, rank in since.get(op.process, {}).items() if rank < len(logs.rank[key])}
             since[op.process] = {**ranks, **unsettled}
         elif op.ok:
-            for key, key_entries in _by_key(op.polls).items():
+            for key, key_entries in _group_by_key(op.polls).items():
                 first, rank = (
                     next((at for entry in key_entries if (at := logs.index(entry)) is not None), None),
                     logs.index(key_entries[-1]),
@@ -147,21 +147,21 @@ def _hidden(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]:
     return found
 
 
-def _within(logs: Logs, op: LogOp) -> Iterator[Finding]:
+def _check_within_op(logs: Logs, op: LogOp) -> Iterator[Finding]:
     for entries, skip, back in ((op.polls, INT_POLL_SKIP, INT_POLL_BACK), (op.sends, INT_SEND_SKIP, INT_SEND_BACK)):
         if entries is op.sends and not logs.committed[op.number]:
             continue
-        for key, key_entries in _by_key(entries).items():
+        for key, key_entries in _group_by_key(entries).items():
             if entries is op.polls and key in op.rebalanced:
                 continue
             for before, after in pairwise(key_entries):
-                distance = step(logs.index(before), logs.index(after))
+                distance = rank_distance(logs.index(before), logs.index(after))
                 if distance != 1:
                     type_ = skip if distance > 1 else back
                     yield Finding(type_, key, (op,), (before.value, after.value), allowed=type_ == INT_SEND_SKIP)
 
 
-def _by_key(entries: Sequence[Polled] | Sequence[Sent]) -> dict[Hashable, list[Polled | Sent]]:
+def _group_by_key(entries: Sequence[Polled] | Sequence[Sent]) -> dict[Hashable, list[Polled | Sent]]:
     entries_by_key: dict[Hashable, list[Polled | Sent]] = {}
     for entry in entries:
         entries_by_key.setdefault(entry.key, []).append(entry)
@@ -188,31 +188,31 @@ class Consumer:
         self.polled = {} if op.blind else {key: last for key, last in self.polled.items() if key not in advanced}
 
 
-def _between(logs: Logs) -> Iterator[Finding]:
+def _check_between_ops(logs: Logs) -> Iterator[Finding]:
     consumers: dict[int, Consumer] = {}
     for op in logs.ops:  # the ops of a process are in sequence
         consumer = consumers.setdefault(op.process, Consumer())
         if op.f in ("assign", "subscribe", "crash"):
-            if not failed(op):
+            if not is_failed(op):
                 consumer.forget(op)
         elif op.ok:
-            yield from _moved(logs, op, consumer)
+            yield from _check_and_advance(logs, op, consumer)
         else:
             consumer.forget_advanced(op)
 
 
-def _moved(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Finding]:
-    for key, key_entries in _by_key(op.polls).items():
+def _check_and_advance(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Finding]:
+    for key, key_entries in _group_by_key(op.polls).items():
         if key in consumer.polled and key not in op.rebalanced:
             last, before = consumer.polled[key]
-            distance = step(logs.index(before), logs.index(key_entries[0]))
+            distance = rank_distance(logs.index(before), logs.index(key_entries[0]))
             if distance != 1:
                 type_ = POLL_SKIP if distance > 1 else POLL_BACK
                 yield Finding(type_, key, (last, op), (before.value, key_entries[0].value), allowed=consumer.subscribes)
         consumer.polled[key] = (op, key_entries[-1])
-    for key, key_entries in _by_key(op.sends).items():
+    for key, key_entries in _group_by_key(op.sends).items():
         if key in consumer.sent:
             last, before = consumer.sent[key]
-            if step(logs.index(before), logs.index(key_entries[0])) < 1:
+            if rank_distance(logs.index(before), logs.index(key_entries[0])) < 1:
                 yield Finding(SEND_BACK, key, (last, op), (before.value, key_entries[0].value))
         consumer.sent[key] = (op, key_entries[-1])

@@ -13,9 +13,9 @@ Source: Sovran, Power, Aguilera & Li, Transactional storage for geo-replicated s
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen, is_read_txn
 
 
@@ -28,4 +28,4 @@ def _has_micro_ops(seen: Seen) -> bool:
 
 MODELS = {"long-fork": Model("strict-serializable", [CheckerSpec("long-fork")], fits=_has_micro_ops)}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

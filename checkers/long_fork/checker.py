@@ -7,15 +7,15 @@ from functools import cache, partial
 from itertools import pairwise
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.findings import Findings, broken_by
+from splitbrain.checkers.findings import Findings, find_models_ruled_out
 from splitbrain.checkers.models import weakest
-from splitbrain.checkers.transactions.starts import StartsAs
-from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, plain, read_register_txns, show
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.checkers.transactions.initial_value import InitialValueOption
+from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, to_json_value, read_register_txns, format_value
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL, OK
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 FORK, ABORTED, GARBAGE = "long-fork", "G1a", "garbage-read"
 
@@ -35,13 +35,13 @@ class Writes(NamedTuple):
     failed: dict[Hashable, list[tuple[Hashable, Txn]]]
 
 
-class LongFork(StartsAs):
+class LongFork(InitialValueOption):
     """Checks `txn` ops of register micro-ops, of which some write (`["w", k, 1]`) and others read all keys of a group."""
 
     name: ClassVar[str] = "long-fork"
     options: ClassVar[dict[str, str]] = {
         "group": "number of keys in a group (default: that of the first read)",
-        **StartsAs.starting,
+        **InitialValueOption.starting,
     }
     demands: ClassVar[tuple[str, ...]] = ("group",)
 
@@ -61,13 +61,13 @@ class LongFork(StartsAs):
         findings = Findings(context.expected, [GARBAGE, ABORTED, FORK])
         groups: dict[frozenset[Hashable], list[Read]] = {}
         for read in reads:
-            _look_at_values(read, writes, findings)
+            _check_values(read, writes, findings)
             groups.setdefault(read.keys, []).append(read)
         rewritten = {key: values for key, values in writes.by_key.items() if len(values) > 1}
         ambiguous_groups = [keys for keys in groups if keys & rewritten.keys()]
         for keys, members in groups.items():
-            for less, more in [] if keys & rewritten.keys() else forks(members):
-                findings.add(FORK, _fork_models(), partial(_tell, less, more))
+            for less, more in [] if keys & rewritten.keys() else find_forks(members):
+                findings.add(FORK, _fork_models(), partial(_explain_fork, less, more))
         facts = {
             "reads": len(reads),
             "groups": len(groups),
@@ -75,7 +75,7 @@ class LongFork(StartsAs):
             "late": sum(read.seen == read.keys for read in reads),
             "unknown": len(ambiguous_groups),
         }
-        return self.add_initial_note(findings.verdict(facts, _why_unknown(reads, ambiguous_groups, rewritten)))
+        return self.add_initial_note(findings.verdict(facts, _unknown_reason(reads, ambiguous_groups, rewritten)))
 
     def _split_writes_and_reads(self, txns: Sequence[Txn]) -> tuple[Writes, list[Read]]:
         writes, reads = Writes({}, {}), []
@@ -83,7 +83,7 @@ class LongFork(StartsAs):
         for txn in txns:
             kinds = {mop.kind for mop in txn.mops}
             if len(kinds) > 1:
-                raise _illegal(txn, "reads and writes; here a transaction must do only one of them")
+                raise _invalid_txn_error(txn, "reads and writes; here a transaction must do only one of them")
             for mop in txn.mops:
                 if mop.kind == WRITE:
                     table = writes.failed if txn.outcome == FAIL else writes.by_key
@@ -93,18 +93,18 @@ class LongFork(StartsAs):
             keys = frozenset(mop.key for mop in txn.mops)
             size = size or len(keys)
             if len(keys) != size or len(txn.mops) != size:
-                raise _illegal(txn, f"reads {len(txn.mops)} keys; a group has {size}, and a read must request each once")
+                raise _invalid_txn_error(txn, f"reads {len(txn.mops)} keys; a group has {size}, and a read must request each once")
             if txn.outcome == OK:
                 reads.append(Read(txn, keys, frozenset(mop.key for mop in txn.mops if mop.value not in (None, UNSEEN))))
         return writes, reads
 
 
-def _illegal(txn: Txn, what: str) -> HistoryError:
+def _invalid_txn_error(txn: Txn, what: str) -> HistoryError:
     way_out = "a transaction must either write keys or read one group of keys; -o group=N gives the group's size"
     return HistoryError(f"op {txn.call}: the transaction {what}", way_out=way_out)
 
 
-def forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
+def find_forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
     """Return the neighbours in the sorted reads that each see a write that the other misses."""
     ordered = sorted(reads, key=lambda read: (len(read.seen), read.txn.call))  # ties by call, so that the witness is deterministic
     return [(less, more) for less, more in pairwise(ordered) if not less.seen <= more.seen]
@@ -113,72 +113,72 @@ def forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
 @cache
 def _fork_models() -> tuple[str, ...]:
     """Return the weakest models that a long fork violates: prefix, and those that forbid two non-adjacent rw edges in a cycle."""
-    return tuple(weakest([*broken_by("G-nonadjacent-item"), "prefix"]))
+    return tuple(weakest([*find_models_ruled_out("G-nonadjacent-item"), "prefix"]))
 
 
-def _look_at_values(read: Read, writes: Writes, findings: Findings) -> None:
+def _check_values(read: Read, writes: Writes, findings: Findings) -> None:
     for mop in read.txn.mops:
         if mop.value is None or any(value == mop.value for value, _ in writes.by_key.get(mop.key, ())):
             continue
         failed = next((txn for value, txn in writes.failed.get(mop.key, ()) if value == mop.value), None)
         type_ = GARBAGE if failed is None else ABORTED
-        findings.add(type_, broken_by(type_), partial(_tell_value, type_, read, mop.key, mop.value, failed))
+        findings.add(type_, find_models_ruled_out(type_), partial(_explain_value, type_, read, mop.key, mop.value, failed))
 
 
-def _why_unknown(reads: Sequence[Read], ambiguous_groups: Sequence[Any], rewritten: dict[Hashable, list[tuple[Hashable, Txn]]]) -> str:
+def _unknown_reason(reads: Sequence[Read], ambiguous_groups: Sequence[Any], rewritten: dict[Hashable, list[tuple[Hashable, Txn]]]) -> str:
     if not reads:
         return "no read of a group succeeded"
     if ambiguous_groups:
         key, [(_, first), (_, second), *_] = next(
             (key, values) for key, values in rewritten.items() if any(key in keys for keys in ambiguous_groups)
         )
-        return f"{show(key)} is written twice (#{first.call}, #{second.call}): seeing it proves no order"
+        return f"{format_value(key)} is written twice (#{first.call}, #{second.call}): seeing it proves no order"
     return "" if any(read.seen for read in reads) else "no read saw a write, so nothing was observed"
 
 
-def _tell(less: Read, more: Read) -> Anomaly:
-    only, other = _first(less.seen - more.seen), _first(more.seen - less.seen)
+def _explain_fork(less: Read, more: Read) -> Anomaly:
+    only, other = _smallest_key(less.seen - more.seen), _smallest_key(more.seen - less.seen)
     message = (
-        f"read #{less.txn.call} sees {show(only)} written and {show(other)} not; read #{more.txn.call} sees {show(other)} written and "
-        f"{show(only)} not: no single order of the two writes explains both"
+        f"read #{less.txn.call} sees {format_value(only)} written and {format_value(other)} not; read #{more.txn.call} sees {format_value(other)} written and "
+        f"{format_value(only)} not: no single order of the two writes explains both"
     )
-    witness = {"reads": [less.txn.call, more.txn.call], "keys": [plain(only), plain(other)]}
+    witness = {"reads": [less.txn.call, more.txn.call], "keys": [to_json_value(only), to_json_value(other)]}
     return Anomaly(FORK, message, sorted(less.txn.ops + more.txn.ops), witness=witness)
 
 
-def _first(keys: Iterable[Hashable]) -> Hashable:
-    return min(keys, key=lambda key: (type(key).__name__, show(key)))
+def _smallest_key(keys: Iterable[Hashable]) -> Hashable:
+    return min(keys, key=lambda key: (type(key).__name__, format_value(key)))
 
 
-def _tell_value(type_: str, read: Read, key: Hashable, value: Hashable, failed: Txn | None) -> Anomaly:
+def _explain_value(type_: str, read: Read, key: Hashable, value: Hashable, failed: Txn | None) -> Anomaly:
     why = "that was never written" if failed is None else f"the write of that (#{failed.call}) failed"
-    message = f"read #{read.txn.call} found {show(value)} in {show(key)}, but {why}"
+    message = f"read #{read.txn.call} found {format_value(value)} in {format_value(key)}, but {why}"
     ops = sorted(read.txn.ops + (failed.ops if failed is not None else []))
-    return Anomaly(type_, message, ops, key=plain(key), witness={"reads": [read.txn.call], "value": plain(value)})
+    return Anomaly(type_, message, ops, key=to_json_value(key), witness={"reads": [read.txn.call], "value": to_json_value(value)})
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether each quoted read sees a write that the other misses or, for a single read, no valid write has its value."""
     txns = {txn.call: txn for txn in read_register_txns(history)}
-    reads = [{show(mop.key) + type(mop.key).__name__: mop.value for mop in txns[call].mops} for call in anomaly.witness["reads"]]
+    reads = [{format_value(mop.key) + type(mop.key).__name__: mop.value for mop in txns[call].mops} for call in anomaly.witness["reads"]]
     if not all(txns[call].outcome == OK for call in anomaly.witness["reads"]):
         return False
     if anomaly.type == FORK:
-        only, other = (show_key(key) for key in anomaly.witness["keys"])
+        only, other = (typed_key_name(key) for key in anomaly.witness["keys"])
         less, more = reads
         return less[only] is not None and less[other] is None and more[only] is None and more[other] is not None
-    key = show_key(anomaly.key)
+    key = typed_key_name(anomaly.key)
     written = {
         txn.outcome == FAIL
         for txn in txns.values()
         for mop in txn.mops
-        if mop.kind == WRITE and show_key(plain(mop.key)) == key and mop.value == reads[0][key]
+        if mop.kind == WRITE and typed_key_name(to_json_value(mop.key)) == key and mop.value == reads[0][key]
     }
     return reads[0][key] is not None and written == ({True} if anomaly.type == ABORTED else set())
 
 
-def show_key(key: Any) -> str:
+def typed_key_name(key: Any) -> str:
     """Return a unique name for a key, made of its JSON text and type."""
-    from splitbrain.checkers.transactions.txns import ident
+    from splitbrain.checkers.transactions.txns import to_hashable
 
-    return show(ident(key)) + type(ident(key)).__name__
+    return format_value(to_hashable(key)) + type(to_hashable(key)).__name__

@@ -12,17 +12,17 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers import late
-from splitbrain.harness.words import share
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.core.util.formatting import format_percent
 
 MEANS = {
     "protocol": "a node wrote something that the protocol does not allow",
     "limit": "the nodes need more messages or time, or answer less often, than was allowed",
 }
-_TIMES = ("median", "p95", "p99", "max")
+_QUANTILE_NAMES = ("median", "p95", "p99", "max")
 
 
-def report(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
+def format_metrics(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
     """Format the metrics that Maelstrom's exercises ask for, each with its limit."""
     limits = facts.get("limits", {})
 
@@ -30,17 +30,17 @@ def report(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
         limit = limits.get(key or name)
         return f"{name:<24}{text}" + (f"   (limit {limit:g})" if limit is not None else "")
 
-    lines = [line("availability", f"{share(facts['ok'], facts['asked'])} of {facts['asked']:,} operations succeeded")]
+    lines = [line("availability", f"{format_percent(facts['ok'], facts['asked'])} of {facts['asked']:,} operations succeeded")]
     if (per_op := facts.get("messages_per_op")) is not None:
         text = f"{per_op:.2f} between nodes ({facts['servers']:,}; {facts['clients']:,} with clients; {facts['lost']:,} lost)"
         lines.append(line("messages per operation", text, "messages_per_op"))
     for what, key in (("latency", "latency_ms"), ("until all nodes had it", "spread_ms")):
         if times := facts.get(key):
-            lines.append(line(what, ", ".join(f"{name} {times[name]:g} ms" for name in _TIMES)))
-            named = [f"{name} {limits[f'{key}.{name}']:g} ms" for name in _TIMES if f"{key}.{name}" in limits]
+            lines.append(line(what, ", ".join(f"{name} {times[name]:g} ms" for name in _QUANTILE_NAMES)))
+            named = [f"{name} {limits[f'{key}.{name}']:g} ms" for name in _QUANTILE_NAMES if f"{key}.{name}" in limits]
             lines += [f"{'':<24}limits: {', '.join(named)}"] if named else []
     return lines
 
 
-REPORT = report
-__getattr__ = late(__name__, "checker")
+REPORT = format_metrics
+__getattr__ = lazy_getattr(__name__, "checker")

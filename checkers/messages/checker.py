@@ -6,15 +6,15 @@ from collections import Counter
 from collections.abc import Hashable, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.checkers.transactions.txns import ident
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.transactions.txns import to_hashable
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.op import OK, Op
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 PROTOCOL, LIMIT = "protocol", "limit"
 QUANTILES = {"median": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
-NAMES = {
+METRIC_DESCRIPTIONS = {
     "availability": "the share of operations that succeeded",
     "messages_per_op": "messages between nodes for each operation",
     "latency_ms.median": "the median latency in ms",
@@ -41,24 +41,24 @@ class Messages:
         calls = list(history.calls())
         done = [(call.invoke, call.completion) for call in calls if call.completion is not None and call.outcome == OK]
         traffic = next((event for event in context.events if event.get("event") == "messages"), None)
-        requests = _keep_load(calls, context)
+        requests = _availability_calls(calls, context)
         facts: dict[str, Any] = {"asked": len(requests), "ok": sum(call.outcome == OK for call in requests), "limits": self.limits}
         if traffic is not None and calls:
             facts |= {name: traffic[name] for name in ("servers", "clients", "lost")}
             facts["messages_per_op"] = round(traffic["servers"] / len(calls), 3)
         if done:
             facts["latency_ms"] = quantiles([(after.time - before.time) / 1e6 for before, after in done])
-        if spread := spreading(done):
+        if spread := propagation_delays(done):
             facts["spread_ms"] = quantiles(spread)
-        anomalies = _protocol(context.events, traffic)
+        anomalies = _protocol_anomalies(context.events, traffic)
         missing = []
         for name, limit in self.limits.items():
             value = self._metric_value(name, facts)
             if value is None:
-                missing.append(f"{NAMES.get(name, name)} has a limit, but was not observed")
+                missing.append(f"{METRIC_DESCRIPTIONS.get(name, name)} has a limit, but was not observed")
             elif value < limit if name == "availability" else value > limit:
                 side = "at least" if name == "availability" else "at most"
-                anomalies.append(Anomaly(LIMIT, f"{NAMES.get(name, name)}: {value:g}, and {side} {limit:g} was asked", kind=name))
+                anomalies.append(Anomaly(LIMIT, f"{METRIC_DESCRIPTIONS.get(name, name)}: {value:g}, and {side} {limit:g} was asked", kind=name))
         counts = Counter(anomaly.type for anomaly in anomalies)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts=dict(counts), facts=facts)
@@ -74,7 +74,7 @@ class Messages:
         return found[quantile] if quantile and found else found
 
 
-def _keep_load(calls: list[Call], context: CheckContext) -> list[Call]:
+def _availability_calls(calls: list[Call], context: CheckContext) -> list[Call]:
     """Return the requests that count for availability. With Maelstrom's timing our final reads are left out, as they would raise it."""
     final = [phase.start for phase in context.phases if phase.name == "final"]
     if not final or not any(event.get("event") == "fixed-load" for event in context.events):
@@ -82,7 +82,7 @@ def _keep_load(calls: list[Call], context: CheckContext) -> list[Call]:
     return [call for call in calls if call.invoke.time < final[0]]
 
 
-def _protocol(events: Sequence[dict[str, Any]], traffic: dict[str, Any] | None) -> list[Anomaly]:
+def _protocol_anomalies(events: Sequence[dict[str, Any]], traffic: dict[str, Any] | None) -> list[Anomaly]:
     """Return one anomaly for each node and kind of protocol error."""
     times = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
     found = []
@@ -100,12 +100,12 @@ def quantiles(values: Sequence[float]) -> dict[str, float]:
     return {name: round(ordered[min(len(ordered) - 1, int(share * len(ordered)))], 3) for name, share in QUANTILES.items()}
 
 
-def spreading(done: Sequence[tuple[Op, Op]]) -> list[float]:
+def propagation_delays(done: Sequence[tuple[Op, Op]]) -> list[float]:
     """Return, for each acknowledged set element, the ms from its acknowledgement to the start of the last read that missed it, or 0.
 
     An element that a node's last read lacks is left out: it is lost, not late.
     """
-    adds = sorted((after.time, ident(before.value)) for before, after in done if before.f == "add")
+    adds = sorted((after.time, to_hashable(before.value)) for before, after in done if before.f == "add")
     reads = sorted(((before.time, after) for before, after in done if before.f == "read"), key=lambda one: one[0])
     if not adds or not reads or not all(isinstance(after.value, list) for _, after in reads):
         return []
@@ -117,7 +117,7 @@ def spreading(done: Sequence[tuple[Op, Op]]) -> list[float]:
         while at < len(adds) and adds[at][0] < began:
             known[adds[at][1]] = adds[at][0]
             at += 1
-        last[after.node] = frozenset(map(ident, after.value))
+        last[after.node] = frozenset(map(to_hashable, after.value))
         for element in known.keys() - last[after.node]:
             late[element] = (began - known[element]) / 1e6
     return [late.get(element, 0.0) for element in known if all(element in elements for elements in last.values())]

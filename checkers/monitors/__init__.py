@@ -15,9 +15,9 @@ Sources: Henzinger, Sezgin & Vafeiadis 2013; Lee & Mathur 2025. Our own extensio
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
     "queue": Model(
@@ -51,4 +51,4 @@ MODELS = {
     "linearizable-set": Model("linearizable", [CheckerSpec("set-object")]),
 }
 
-__getattr__ = late(__name__, PriorityQueue="checker", Queue="checker", SetObject="checker", Stack="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, PriorityQueue="checker", Queue="checker", SetObject="checker", Stack="checker", verify_witness="witness")

@@ -11,30 +11,30 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import show, thaw
-from splitbrain.checkers.linearizable.weaker import STRICT, model_of
+from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.monitors import priority_queue, queue, set_object, stack
-from splitbrain.checkers.monitors.acts import ADD, MISSING, NAMES, NOUN, Act, acts_by_key
-from splitbrain.checkers.monitors.crashed import Rule, Undecided, decide, whatever
+from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OPERATION_KINDS, OBJECT_NOUNS, Act, acts_by_key
+from splitbrain.checkers.monitors.crashed import Rule, Undecided, decide_with_crashes, find_relaxed_conflict
 from splitbrain.checkers.monitors.deadlines import Front
-from splitbrain.checkers.monitors.story import tell
-from splitbrain.checkers.monitors.table import Found, Table, unique
-from splitbrain.checkers.monitors.window import smallest, smallest_of_element
-from splitbrain.checkers.objects.conventions import smallest_first
-from splitbrain.checkers.settings import refuse_nonsense
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.monitors.explanation import explain_conflict
+from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
+from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
+from splitbrain.checkers.objects.conventions import suggest_opposite_order
+from splitbrain.checkers.options import validate_options
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 if TYPE_CHECKING:
-    from splitbrain.checkers.monitors.fast import Sifted
-    from splitbrain.harness.history.columns import Columns
+    from splitbrain.checkers.monitors.fast import Prefiltered
+    from splitbrain.harness.history.arrays.columns import Columns
 
-SHOWN = 8
+MAX_REPORTED = 8
 RULED_OUT = ["linearizable", "strict-serializable"]
 
 
-class _Judged(NamedTuple):
+class _Results(NamedTuple):
     """The results for all parts of a history.
 
     bad       the anomalies
@@ -63,7 +63,7 @@ class Monitor:
     smallest_first = False
 
     def __init__(self, keyed: str = "auto", budget: int = 2_000_000) -> None:
-        refuse_nonsense(keyed=keyed, budget=budget)
+        validate_options(keyed=keyed, budget=budget)
         self.keyed, self.budget = keyed, budget
 
     def check(self, history: History, context: CheckContext) -> Verdict:
@@ -85,7 +85,7 @@ class Monitor:
     @staticmethod
     def compile_kernels(columns: Columns) -> None:
         """Compile the kernels of all objects by checking small histories."""
-        from splitbrain.checkers.monitors.small import compile_all
+        from splitbrain.checkers.monitors.warmup import compile_all
 
         compile_all()
 
@@ -93,21 +93,21 @@ class Monitor:
     def warm(history: History) -> None:
         """Compile missing kernels before the fork, outside the budget."""
         if history.columns is not None:
-            from splitbrain.checkers.monitors.kernels import judge_elements
-            from splitbrain.checkers.monitors.small import compile_all
-            from splitbrain.harness.compiled.kernels import announce
+            from splitbrain.checkers.monitors.kernels import check_elements
+            from splitbrain.checkers.monitors.warmup import compile_all
+            from splitbrain.harness.compiled.kernels import announce_compilation
 
-            if announce(judge_elements, "checking a large history of an object"):
+            if announce_compilation(check_elements, "checking a large history of an object"):
                 compile_all()
 
-    def prefilter(self, columns: Columns) -> Sifted | None:
+    def prefilter(self, columns: Columns) -> Prefiltered | None:
         """Run the fast path. Return the operations that remain to be checked, or None if it does not apply."""
-        from splitbrain.checkers.monitors.fast import sift_container
+        from splitbrain.checkers.monitors.fast import prefilter_container
 
-        return sift_container(columns, self.object_, NAMES[self.object_], self.keyed, self.smallest_first)
+        return prefilter_container(columns, self.object_, OPERATION_KINDS[self.object_], self.keyed, self.smallest_first)
 
-    def _check_keys(self, keys: dict[Any, list[Act]]) -> _Judged:
-        results = _Judged([], [], len(keys), 0, any(self.observes(act) for acts in keys.values() for act in acts))
+    def _check_keys(self, keys: dict[Any, list[Act]]) -> _Results:
+        results = _Results([], [], len(keys), 0, any(self.observes(act) for acts in keys.values() for act in acts))
         for key, acts in keys.items():
             for part in self.split_parts(acts):
                 by_monitor = self.can_monitor(part)
@@ -121,12 +121,12 @@ class Monitor:
                     results.bad.append(anomaly)
         return results
 
-    def _verdict(self, results: _Judged, context: CheckContext) -> Verdict:
-        noun, bad, over_budget = NOUN[self.object_], results.bad, results.spent
+    def _verdict(self, results: _Results, context: CheckContext) -> Verdict:
+        noun, bad, over_budget = OBJECT_NOUNS[self.object_], results.bad, results.spent
         facts = {"keys": results.keys, "by_monitor": results.keys - results.searched, "by_search": results.searched}
         if bad:
-            anomalies = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:SHOWN]
-            if model_of(context.expected) in STRICT:
+            anomalies = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))[:MAX_REPORTED]
+            if resolve_object_model(context.expected) in STRICT_MODELS:
                 return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
             reason = f"it is not linearizable; this checker cannot decide whether it is {context.expected}"
             return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(bad)})
@@ -140,7 +140,7 @@ class Monitor:
 
     def observes(self, act: Act) -> bool:
         """Return whether an operation shows something about the object's content."""
-        return act.kind not in (ADD, MISSING)
+        return act.kind not in (ADD, CRASHED_REMOVE)
 
     def split_parts(self, acts: list[Act]) -> list[list[Act]]:
         """Split the operations of one key into the parts that are checked separately."""
@@ -148,7 +148,7 @@ class Monitor:
 
     def can_monitor(self, acts: Sequence[Act]) -> bool:
         """Return whether the monitor can decide these operations, without the complete search."""
-        return unique(acts)
+        return has_unique_adds(acts)
 
     def rule(self) -> Rule:
         """Return the object's rule."""
@@ -158,20 +158,20 @@ class Monitor:
         """Check a part with the monitor, and return its anomaly or None. Raises Undecided."""
         rule = self.rule()
         try:
-            found = decide(acts, rule)
+            found = decide_with_crashes(acts, rule)
         except Undecided:
             return self.search(key, acts)
         if found is None:
             return None
-        crashed_remove = next((act for act in acts if act.kind == MISSING), None)
+        crashed_remove = next((act for act in acts if act.kind == CRASHED_REMOVE), None)
         if found.rule == "crowded":
             return self.build_anomaly(key, found, found.acts, acts)
         if found.rule == "choices":
-            window = smallest(found, acts, partial(_decided, rule))
-            window_conflict = _decided(rule, window)
+            window = shrink_conflict(found, acts, partial(_decide_or_none, rule))
+            window_conflict = _decide_or_none(rule, window)
         else:
-            window = smallest(found, acts, lambda subset: whatever(subset, crashed_remove, rule))
-            window_conflict = found if found.until >= 0 else whatever(window, crashed_remove, rule)
+            window = shrink_conflict(found, acts, lambda subset: find_relaxed_conflict(subset, crashed_remove, rule))
+            window_conflict = found if found.until >= 0 else find_relaxed_conflict(window, crashed_remove, rule)
         assert window_conflict is not None, "the window of what has no order has none"
         return self.build_anomaly(key, window_conflict, window, acts)
 
@@ -189,28 +189,28 @@ class Monitor:
         except OutOfBudget:
             raise Undecided from None
 
-    def build_anomaly(self, key: Any, found: Found, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
+    def build_anomaly(self, key: Any, found: Conflict, window: Sequence[Act], acts: Sequence[Act]) -> Anomaly:
         """Build the anomaly for a conflict and its window."""
         indices = sorted({index for act in window for index in (act.index, act.done) if index >= 0})
         until = found.until if found.until >= 0 else max(act.ret for act in window if not act.crashed)
-        crashed = [act for act in acts if act.kind == MISSING and act.call < until]
+        crashed = [act for act in acts if act.kind == CRASHED_REMOVE and act.call < until]
         witness: dict[str, Any] = {"object": self.object_, "rule": found.rule, "keyed": self.keyed, "until": until}
         witness["acts"] = [act.index for act in window]
         if found.due:
             witness["due"] = [{"value": thaw(value), "until": at, "acts": [act.index for act in subset]} for value, subset, at in found.due]
         if self.smallest_first:
             witness["smallest"] = True
-        message = tell(found, window, crashed, self.object_, self.smallest_first)
+        message = explain_conflict(found, window, crashed, self.object_, self.smallest_first)
         return Anomaly("nonlinearizable", message, indices, found.kind, thaw(key), list(RULED_OUT), witness)
 
 
 class _Rule:
     """A `Rule` made of the two functions in an object's module."""
 
-    def __init__(self, conflict: Callable[[Table], Found | None], fronts: Callable[[Table], tuple[list[int], list[Front]]]) -> None:
+    def __init__(self, conflict: Callable[[Table], Conflict | None], fronts: Callable[[Table], tuple[list[int], list[Front]]]) -> None:
         self.conflict, self.fronts = conflict, fronts
 
-    def __call__(self, table: Table, /) -> Found | None:
+    def __call__(self, table: Table, /) -> Conflict | None:
         return self.conflict(table)
 
 
@@ -220,7 +220,7 @@ class Queue(Monitor):
     name, object_ = "queue", "queue"
 
     def rule(self) -> Rule:
-        return _Rule(queue.conflict, queue.fronts)
+        return _Rule(queue.find_conflict, queue.list_fronts)
 
 
 class Stack(Monitor):
@@ -229,7 +229,7 @@ class Stack(Monitor):
     name, object_ = "stack", "stack"
 
     def rule(self) -> Rule:
-        return _Rule(stack.conflict, stack.fronts)
+        return _Rule(stack.find_conflict, stack.list_fronts)
 
 
 class PriorityQueue(Monitor):
@@ -246,14 +246,14 @@ class PriorityQueue(Monitor):
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield the opposite assumption about which value comes first."""
-        yield smallest_first(self.smallest_first, "first=smallest", "first=largest")
+        yield suggest_opposite_order(self.smallest_first, "first=smallest", "first=largest")
 
     def rule(self) -> Rule:
         smallest = self.smallest_first
-        return _Rule(partial(priority_queue.conflict, smallest=smallest), partial(priority_queue.fronts, smallest=smallest))
+        return _Rule(partial(priority_queue.find_conflict, smallest=smallest), partial(priority_queue.list_fronts, smallest=smallest))
 
     def can_monitor(self, acts: Sequence[Act]) -> bool:
-        return priority_queue.comparable([act.value for act in acts if act.kind == ADD])
+        return priority_queue.are_distinct_numbers([act.value for act in acts if act.kind == ADD])
 
 
 class SetObject(Monitor):
@@ -267,10 +267,10 @@ class SetObject(Monitor):
             elements.setdefault(act.value, []).append(act)
         return list(elements.values())
 
-    def prefilter(self, columns: Columns) -> Sifted | None:
-        from splitbrain.checkers.monitors.fast import sift_set
+    def prefilter(self, columns: Columns) -> Prefiltered | None:
+        from splitbrain.checkers.monitors.fast import prefilter_set
 
-        return sift_set(columns, NAMES[self.object_], self.keyed)
+        return prefilter_set(columns, OPERATION_KINDS[self.object_], self.keyed)
 
     def observes(self, act: Act) -> bool:
         return act.result is not None
@@ -282,18 +282,18 @@ class SetObject(Monitor):
         found = self._conflict(acts)
         if found is None:
             return None
-        window = smallest_of_element(found, acts, self._conflict, set_object.quiet)
+        window = shrink_element_conflict(found, acts, self._conflict, set_object.is_read_only)
         return self.build_anomaly(key, found, window, acts)
 
-    def _conflict(self, acts: Sequence[Act]) -> Found | None:
+    def _conflict(self, acts: Sequence[Act]) -> Conflict | None:
         try:
-            return set_object.conflict(acts, self.budget)
+            return set_object.find_conflict(acts, self.budget)
         except set_object.OutOfBudget:
             raise Undecided from None
 
 
-def _decided(rule: Rule, acts: Sequence[Act]) -> Found | None:
+def _decide_or_none(rule: Rule, acts: Sequence[Act]) -> Conflict | None:
     try:
-        return decide(acts, rule)
+        return decide_with_crashes(acts, rule)
     except Undecided:
         return None

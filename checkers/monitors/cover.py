@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, MutableSequence, Sequence
 from typing import Any, NamedTuple, Protocol
 
 
-class Ends(Protocol):
+class IntSequence(Protocol):
     """A list or an array of integers."""
 
     def __getitem__(self, at: int, /) -> Any: ...
@@ -21,7 +21,7 @@ class Ends(Protocol):
     def __len__(self) -> int: ...
 
 
-def next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableSequence[int]) -> None:
+def fill_next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableSequence[int]) -> None:
     """Set free[g] to the first gap from g on that no value covers, in O(gaps + values).
 
     `free` must start as zeros, with one entry more than there are gaps. That last entry points to itself and means "none".
@@ -44,16 +44,16 @@ def next_free(inside: Sequence[int], leaving: Sequence[int], free: MutableSequen
         free[gap] = after
 
 
-class Reach(NamedTuple):
+class CoverIndex(NamedTuple):
     """An index that finds, among some rows, the one that covers a gap and lasts longest.
 
     begins  the starts of their critical intervals, sorted
     best    for each prefix of `begins`, the row that lasts longest
     """
 
-    begins: Ends
-    best: Ends
-    leaving: Ends
+    begins: IntSequence
+    best: IntSequence
+    leaving: IntSequence
 
     def find_longest(self, gap: int) -> int:
         """Return the row that covers the gap and lasts longest, or -1 if none covers it. O(log rows)."""
@@ -63,16 +63,16 @@ class Reach(NamedTuple):
         return int(self.best[place])
 
 
-def reach_of(rows: Iterable[int], inside: Sequence[int], leaving: Sequence[int]) -> Reach:
+def build_cover_index(rows: Iterable[int], inside: Sequence[int], leaving: Sequence[int]) -> CoverIndex:
     """Build the index of these rows, in O(rows log rows)."""
     ordered = sorted(rows, key=lambda row: inside[row])
     best: list[int] = []
     for row in ordered:
         best.append(row if not best or leaving[row] > leaving[best[-1]] else best[-1])
-    return Reach([inside[row] for row in ordered], best, leaving)
+    return CoverIndex([inside[row] for row in ordered], best, leaving)
 
 
-def fewest(begin: int, end: int, reach: Reach) -> list[int] | None:
+def find_smallest_cover(begin: int, end: int, reach: CoverIndex) -> list[int] | None:
     """Return the fewest rows that together cover the gaps [begin, end), from left to right, or None if they cannot be covered.
 
     Greedy choice is optimal: of the rows that cover a gap, none is better than the one that lasts longest.
@@ -87,7 +87,7 @@ def fewest(begin: int, end: int, reach: Reach) -> list[int] | None:
     return chosen
 
 
-def closed(
+def find_blocking_set(
     start: int, windows: Callable[[int], Iterable[tuple[int, int]]], cover: Callable[[int, int, int], list[int] | None]
 ) -> list[int]:
     """Return a set of rows, including `start`, that block each other: each has a window that others in the set cover completely.

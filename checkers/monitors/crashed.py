@@ -17,18 +17,18 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 
 from splitbrain.checkers.linearizable.operations import INFINITY
-from splitbrain.checkers.monitors.acts import ADD, EMPTY, PEEK, REMOVE, Act
-from splitbrain.checkers.monitors.deadlines import Front, overdue, pressing
-from splitbrain.checkers.monitors.table import Found, Table, found_in, tabulate
+from splitbrain.checkers.monitors.operations import ADD, EMPTY, PEEK, REMOVE, Act
+from splitbrain.checkers.monitors.deadlines import Front, assign_by_deadline, find_binding_fronts
+from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict, build_table
 
-CHOICES = 3000  # all assignments of values to crashed removes are tried only up to this many
-EFFORT = 3_000_000  # budget for step 5, in operations examined
+MAX_ASSIGNMENTS = 3000  # all assignments of values to crashed removes are tried only up to this many
+GREEDY_BUDGET = 3_000_000  # budget for step 5, in operations examined
 
 
 class Rule(Protocol):
     """The rule of one kind of object. Calling it with a table returns a conflict, or None if there is an order."""
 
-    def __call__(self, table: Table, /) -> Found | None: ...
+    def __call__(self, table: Table, /) -> Conflict | None: ...
 
     def fronts(self, table: Table, /) -> tuple[list[int], list[Front]]:
         """Return a key for each row, and the events that set deadlines for values; see deadlines.py."""
@@ -39,69 +39,69 @@ class Undecided(Exception):
     """The monitor cannot decide which values the crashed removes took, or a search ran out of budget."""
 
 
-def decide(acts: Sequence[Act], rule: Rule) -> Found | None:
+def decide_with_crashes(acts: Sequence[Act], rule: Rule) -> Conflict | None:
     """Return a conflict, or None if the operations have an order. The values must be unique. Raises Undecided."""
-    table = tabulate(acts)
-    found = table if isinstance(table, Found) else rule(table)
-    if found is None or isinstance(table, Found) or not table.missing:
+    table = build_table(acts)
+    found = table if isinstance(table, Conflict) else rule(table)
+    if found is None or isinstance(table, Conflict) or not table.missing:
         return found
-    missing, unremoved = [act for _, act in table.missing], _loose(table)
-    relaxed = whatever(acts, missing[0], rule)
+    missing, unremoved = [act for _, act in table.missing], _list_unremoved(table)
+    relaxed = find_relaxed_conflict(acts, missing[0], rule)
     if relaxed is not None:
         return relaxed
     keys, fronts = rule.fronts(table)
-    served, late = overdue(table, keys, fronts)
+    served, late = assign_by_deadline(table, keys, fronts)
     if late:
-        return _crowded(table, late, pressing(table, keys, fronts, late))
-    if _with(acts, {table.adds[row].value: missing[number] for row, number in served.items()}, rule) is None:
+        return _build_deadline_conflict(table, late, find_binding_fronts(table, keys, fronts, late))
+    if _check_assignment(acts, {table.adds[row].value: missing[number] for row, number in served.items()}, rule) is None:
         return None
-    if _given(acts, missing, rule):
+    if _assign_greedily(acts, missing, rule):
         return None
-    if (len(unremoved) + 1) ** len(missing) > CHOICES:
+    if (len(unremoved) + 1) ** len(missing) > MAX_ASSIGNMENTS:
         raise Undecided
-    if any(_with(acts, chosen, rule) is None for chosen in _choices(unremoved, missing)):
+    if any(_check_assignment(acts, chosen, rule) is None for chosen in _iter_assignments(unremoved, missing)):
         return None
-    return Found("order", "choices", list(acts))
+    return Conflict("order", "choices", list(acts))
 
 
-def _crowded(table: Table, late: Sequence[int], binding_fronts: Sequence[Front]) -> Found:
+def _build_deadline_conflict(table: Table, late: Sequence[int], binding_fronts: Sequence[Front]) -> Conflict:
     """Build the conflict for values that must share too few crashed removes, with the operations that set their deadlines."""
     due = []
     for row, front in zip(late, binding_fronts, strict=True):
-        pair = found_in(table, "", "", [row] if front.row < 0 else [row, front.row], [front.hole] if front.hole >= 0 else [])
+        pair = build_conflict(table, "", "", [row] if front.row < 0 else [row, front.row], [front.hole] if front.hole >= 0 else [])
         due.append((table.adds[row].value, pair.acts, table.points[front.until]))
     acts = {act.index: act for _, pair_acts, _ in due for act in pair_acts}
     until = max(at for _, _, at in due)
     acts |= {act.index: act for _, act in table.missing if act.call < until}
     ordered = sorted(acts.values(), key=lambda act: act.call)
-    return Found("order", "crowded", ordered, [value for value, _, _ in due], due, until)
+    return Conflict("order", "crowded", ordered, [value for value, _, _ in due], due, until)
 
 
-def whatever(acts: Sequence[Act], missing: Act | None, rule: Rule) -> Found | None:
+def find_relaxed_conflict(acts: Sequence[Act], missing: Act | None, rule: Rule) -> Conflict | None:
     """Return a conflict that remains even if any value may vanish once the crashed remove `missing` is invoked, or None.
 
     If `missing` is None, no value may vanish.
     """
-    table = tabulate(acts)
-    if isinstance(table, Found) or missing is None:
-        return table if isinstance(table, Found) else rule(table)
-    found = _with(acts, dict.fromkeys(_loose(table), missing), rule)
-    return found and _real(found, acts)
+    table = build_table(acts)
+    if isinstance(table, Conflict) or missing is None:
+        return table if isinstance(table, Conflict) else rule(table)
+    found = _check_assignment(acts, dict.fromkeys(_list_unremoved(table), missing), rule)
+    return found and _restore_ops(found, acts)
 
 
-def _loose(table: Table) -> list[Any]:
+def _list_unremoved(table: Table) -> list[Any]:
     """Return the values without a known remove."""
     return [add.value for add, remove in zip(table.adds, table.removes, strict=True) if remove is None]
 
 
-def _with(acts: Sequence[Act], chosen: dict[Any, Act], rule: Rule) -> Found | None:
+def _check_assignment(acts: Sequence[Act], chosen: dict[Any, Act], rule: Rule) -> Conflict | None:
     """Apply the rule, assuming that each value in `chosen` was taken by the given crashed remove."""
     removed = {value: act._replace(kind=REMOVE, value=value) for value, act in chosen.items()}
-    table = tabulate(acts, removed)
-    return table if isinstance(table, Found) else rule(table)
+    table = build_table(acts, removed)
+    return table if isinstance(table, Conflict) else rule(table)
 
 
-def _real(found: Found, acts: Sequence[Act]) -> Found:
+def _restore_ops(found: Conflict, acts: Sequence[Act]) -> Conflict:
     """Return the conflict with its operations as they are in the history, without the assumed removes."""
     values = {act.value for act in found.acts if act.kind == ADD}
     holes = {act.index for act in found.acts if act.kind == EMPTY}
@@ -109,11 +109,11 @@ def _real(found: Found, acts: Sequence[Act]) -> Found:
     return found._replace(acts=[act for act in acts if act.index in holes or (act.kind in kinds and act.value in values)])
 
 
-def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
+def _assign_greedily(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
     """Return whether a greedy assignment finds an order: it gives a value in each conflict the latest free remove that is early enough."""
     chosen: dict[Any, Act] = {}
-    for _ in range(min(4 * len(missing), EFFORT // len(acts))):
-        found = _with(acts, chosen, rule)
+    for _ in range(min(4 * len(missing), GREEDY_BUDGET // len(acts))):
+        found = _check_assignment(acts, chosen, rule)
         if found is None:
             return True
         until = max(act.ret for act in found.acts if act.ret < INFINITY)
@@ -131,12 +131,12 @@ def _given(acts: Sequence[Act], missing: Sequence[Act], rule: Rule) -> bool:
     return False
 
 
-def _choices(values: Sequence[Any], missing: Sequence[Act]) -> Iterator[dict[Any, Act]]:
+def _iter_assignments(values: Sequence[Any], missing: Sequence[Act]) -> Iterator[dict[Any, Act]]:
     """Yield every assignment of a value, or none, to each crashed remove, with no value assigned twice."""
     if not missing:
         yield {}
         return
-    for rest in _choices(values, missing[1:]):
+    for rest in _iter_assignments(values, missing[1:]):
         yield rest
         for value in values:
             if value not in rest:

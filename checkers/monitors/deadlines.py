@@ -24,7 +24,7 @@ from typing import NamedTuple
 from splitbrain.checkers.monitors.table import Table
 
 
-def earliest(
+def fill_deadlines(
     keys: Sequence[int],
     inside: Sequence[int],
     before: Sequence[int],
@@ -55,7 +55,7 @@ def earliest(
             place -= place & -place
 
 
-def matching(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int], int]:
+def match_deadlines(deadlines: Sequence[int], calls: Sequence[int]) -> tuple[list[int], int]:
     """Match values to crashed removes. Return (the values in order of deadline, how many of them get a remove in time).
 
     `calls` are the invocations of the crashed removes, sorted. The k-th value to leave gets the k-th remove. If that one was invoked too
@@ -81,7 +81,7 @@ class Front(NamedTuple):
     hole: int = -1
 
 
-def overdue(table: Table, keys: Sequence[int], fronts: Sequence[Front]) -> tuple[dict[int, int], list[int]]:
+def assign_by_deadline(table: Table, keys: Sequence[int], fronts: Sequence[Front]) -> tuple[dict[int, int], list[int]]:
     """Match the crashed removes to the values that have no known remove but must have left.
 
     Return ({row: number of its crashed remove}, []) on success, else ({}, the rows that must share too few removes).
@@ -90,14 +90,14 @@ def overdue(table: Table, keys: Sequence[int], fronts: Sequence[Front]) -> tuple
     fronts = sorted(fronts)
     found, never = [table.end] * len(rows), table.end
     columns = ([front.before for front in fronts], [front.at for front in fronts], [front.until for front in fronts])
-    earliest([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), found)
+    fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), found)
     due = [at for at, deadline in enumerate(found) if deadline < never]
-    order, served = matching([found[at] for at in due], [call for call, _ in table.missing])
+    order, served = match_deadlines([found[at] for at in due], [call for call, _ in table.missing])
     chosen = [rows[due[at]] for at in order]
     return (dict(zip(chosen, range(served), strict=False)), []) if served == len(order) else ({}, chosen[: served + 1])
 
 
-def pressing(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: Sequence[int]) -> list[Front]:
+def find_binding_fronts(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: Sequence[int]) -> list[Front]:
     """Return for each row the front that sets its deadline."""
     found = []
     for row in rows:
@@ -106,6 +106,6 @@ def pressing(table: Table, keys: Sequence[int], fronts: Sequence[Front], rows: S
     return found
 
 
-def holes_of(table: Table) -> list[Front]:
+def list_empty_fronts(table: Table) -> list[Front]:
     """Return a front for each "empty" answer. These apply to values of every key."""
     return [Front(-1, call, ret, -1, hole) for hole, (call, ret, _) in enumerate(table.holes)]

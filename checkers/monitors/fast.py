@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from splitbrain.checkers.monitors.acts import ADD, REMOVE
-from splitbrain.checkers.monitors.cover import Reach, closed, fewest
-from splitbrain.harness.history.columns import Columns
+from splitbrain.checkers.monitors.operations import ADD, REMOVE
+from splitbrain.checkers.monitors.cover import CoverIndex, find_blocking_set, find_smallest_cover
+from splitbrain.harness.history.arrays.columns import Columns
 
 if TYPE_CHECKING:
     import numpy as np
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
     Numbers = NDArray[np.int64]
 
-MOST = 1 << 31
-STARTS = 8  # stuck values that are tried as the start of a small blocking set
+MAX_LINES = 1 << 31
+MAX_BLOCKING_STARTS = 8  # stuck values that are tried as the start of a small blocking set
 
 
-class Sifted(NamedTuple):
+class Prefiltered(NamedTuple):
     """The result of the prefilter.
 
     keys       the number of keys
@@ -41,13 +41,13 @@ class Sifted(NamedTuple):
     conflicts: int
 
 
-def roles_of(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[np.int8] | None:
+def assign_roles(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[np.int8] | None:
     """Return the role of each line (ADDS, REMOVES or LOOKS), or None if a function is unknown or the keys need the general reader."""
     import numpy as np
 
     from splitbrain.checkers.monitors.kernels import ADDS, LOOKS, REMOVES
 
-    if len(columns.kind) >= MOST or not set(columns.fs) <= names.keys():
+    if len(columns.kind) >= MAX_LINES or not set(columns.fs) <= names.keys():
         return None
     number = {ADD: ADDS, REMOVE: REMOVES}
     role = np.array([number.get(names[f], LOOKS) for f in columns.fs], np.int8)[columns.f]
@@ -57,13 +57,13 @@ def roles_of(columns: Columns, names: Mapping[str, str], keyed: str) -> NDArray[
     return role if query_calls.any() and columns.null[query_calls].all() else None
 
 
-def sift_container(columns: Columns, object_: str, names: Mapping[str, str], keyed: str, smallest: bool) -> Sifted | None:
+def prefilter_container(columns: Columns, object_: str, names: Mapping[str, str], keyed: str, smallest: bool) -> Prefiltered | None:
     """Prefilter a history of queues, stacks or priority queues. Return None if the plain path must check everything."""
     import numpy as np
 
     from splitbrain.checkers.monitors import kernels
 
-    role, partner = roles_of(columns, names, keyed), columns.pair()
+    role, partner = assign_roles(columns, names, keyed), columns.pair()
     if role is None or partner is None or columns.result.any():
         return None
     count, keys = len(columns.kind), columns.keys
@@ -73,25 +73,25 @@ def sift_container(columns: Columns, object_: str, names: Mapping[str, str], key
     local = order
     if keys > 1:
         local, starts = np.empty(count, np.int64), np.zeros(keys + 1, np.int64)
-        kernels.by_key(columns.key, starts, order, local)
+        kernels.sort_by_key(columns.key, starts, order, local)
     # The outputs of `tabulate` in kernels.py, in the order of its parameters.
     by_row = [np.empty(adds, np.int64) for _ in range(7)]
     by_look = [np.empty(queries, np.int64) for _ in range(6)]
     by_key = [np.zeros(keys + 1, np.int64) for _ in range(5)]
     hashed = np.full(1 << max(4, (2 * adds).bit_length()), -1, np.int64)
     read = (columns.kind, role, columns.value, columns.null, partner, hashed)
-    kernels.tabulate(order, local, starts, *read, *by_row, *by_look, *by_key)
-    tables = _Judging(object_, smallest, by_row, by_look, by_key)
+    kernels.fill_tables(order, local, starts, *read, *by_row, *by_look, *by_key)
+    tables = _AllKeysTable(object_, smallest, by_row, by_look, by_key)
     crashed = (columns.kind == 0) & (role == kernels.REMOVES) & ((partner < 0) | (columns.kind[partner] == 3))
     left, conflicts = [np.empty(0, np.int64)], 0
     for key in range(keys):
         key_lines = order[starts[key] : starts[key + 1]]
         found = tables.check_key(key, len(key_lines), local[key_lines[crashed[key_lines]]])
         if found is not None:
-            left.append(_ops_of(columns, role, partner, key_lines, found))
+            left.append(_select_conflict_ops(columns, role, partner, key_lines, found))
             conflicts += found.values is not None
     seen = bool(((columns.kind == 1) & (role != kernels.ADDS)).any())
-    return Sifted(keys, seen, np.sort(np.concatenate(left)), conflicts)
+    return Prefiltered(keys, seen, np.sort(np.concatenate(left)), conflicts)
 
 
 class _Conflict(NamedTuple):
@@ -101,10 +101,10 @@ class _Conflict(NamedTuple):
     holes: Sequence[int] = ()
 
 
-_ALL = _Conflict(None)
+_WHOLE_KEY = _Conflict(None)
 
 
-def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_lines: Numbers, found: _Conflict) -> Numbers:
+def _select_conflict_ops(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_lines: Numbers, found: _Conflict) -> Numbers:
     """Return the positions of a conflict's operations: all on its values, its "empty" answers, and the crashed removes."""
     import numpy as np
 
@@ -124,7 +124,7 @@ def _ops_of(columns: Columns, role: NDArray[np.int8], partner: Numbers, key_line
     return both[both >= 0]
 
 
-class _Judging:
+class _AllKeysTable:
     """Applies one object's rule to each key in the table of all keys."""
 
     def __init__(self, object_: str, smallest: bool, by_row: list[Numbers], by_look: list[Numbers], by_key: list[Numbers]) -> None:
@@ -137,10 +137,10 @@ class _Judging:
         """Return the conflict of one key, or None. The key has `end` lines, and `calls` are the invocations of its crashed removes."""
         import numpy as np
 
-        from splitbrain.checkers.monitors.kernels import BAD, EXACT
+        from splitbrain.checkers.monitors.kernels import BAD, NEEDS_PLAIN
 
-        if self.status[key] == EXACT:
-            return _ALL
+        if self.status[key] == NEEDS_PLAIN:
+            return _WHOLE_KEY
         if self.status[key] == BAD:
             return _Conflict(self.wrong[key : key + 1])
         rows, looks, holes = (slice(at[key], at[key + 1]) for at in (self.rows, self.looks, self.holes))
@@ -151,14 +151,14 @@ class _Judging:
         if not kept.all():  # drop crashed adds whose value was never seen, and renumber the rows
             look[0] = (np.cumsum(kept) - 1)[look[0]]
             value, called, inside, leaving, gone, first = (column[kept] for column in (value, called, inside, leaving, gone, first))
-        table = _Key(end, value, called, inside, leaving, gone, first, look, hole)
+        table = _KeyTable(end, value, called, inside, leaving, gone, first, look, hole)
         found = table.find_conflict(self.object_, self.smallest)
         if found is None or not len(calls):
             return found
         return table.find_conflict_with_crashes(self.object_, self.smallest, calls)
 
 
-class _Key(NamedTuple):
+class _KeyTable(NamedTuple):
     """The table of one key, as arrays; see table.py. Ranks are line numbers within the key."""
 
     end: int
@@ -185,8 +185,8 @@ class _Key(NamedTuple):
         """
         import numpy as np
 
-        from splitbrain.checkers.monitors.deadlines import matching
-        from splitbrain.checkers.monitors.kernels import earliest
+        from splitbrain.checkers.monitors.deadlines import match_deadlines
+        from splitbrain.checkers.monitors.kernels import fill_deadlines
 
         unremoved = np.flatnonzero(self.leaving == self.end)
         relaxed = self._assume_removed(unremoved, np.full(len(unremoved), calls[0])).find_conflict(object_, smallest)
@@ -196,19 +196,19 @@ class _Key(NamedTuple):
         unremoved = unremoved[np.argsort(keys[unremoved], kind="stable")]
         fronts = fronts[:, np.argsort(fronts[0], kind="stable")]
         found = np.full(len(unremoved), self.end)
-        earliest(keys[unremoved], self.inside[unremoved], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), found)
+        fill_deadlines(keys[unremoved], self.inside[unremoved], fronts[0], fronts[1], fronts[2], np.full(self.end + 1, self.end), found)
         due = np.flatnonzero(found < self.end)
-        order, served = matching(found[due].tolist(), calls.tolist())
+        order, served = match_deadlines(found[due].tolist(), calls.tolist())
         rows = unremoved[due[order]]
         if served == len(rows):
-            return self._assume_removed(rows, calls[:served]).find_conflict(object_, smallest) and _ALL
+            return self._assume_removed(rows, calls[:served]).find_conflict(object_, smallest) and _WHOLE_KEY
         late = rows[: served + 1]
         sources = [self._find_binding_source(keys, fronts, row) for row in late.tolist()]
         others = [front for front in sources if front < len(self.value)]
         holes = [int(self.hole[0][front - len(self.value)]) for front in sources if front >= len(self.value)]
         return _Conflict(self.value[[*late.tolist(), *others]], holes)
 
-    def _assume_removed(self, rows: Numbers, calls: Numbers) -> _Key:
+    def _assume_removed(self, rows: Numbers, calls: Numbers) -> _KeyTable:
         """Return the table in which these rows are taken by crashed removes invoked at `calls`."""
         import numpy as np
 
@@ -257,7 +257,7 @@ class _Key(NamedTuple):
 
         return np.full(self.end + 1, -1, np.int64)
 
-    def _build_cover_index(self, rows: Numbers) -> Reach:
+    def _build_cover_index(self, rows: Numbers) -> CoverIndex:
         """Build the cover index of these rows with numpy."""
         import numpy as np
 
@@ -265,33 +265,33 @@ class _Key(NamedTuple):
         leaving = self.leaving[ordered]
         longer = np.concatenate([[True], leaving[1:] > np.maximum.accumulate(leaving)[:-1]])[: len(ordered)]
         best = ordered[np.maximum.accumulate(np.where(longer, np.arange(len(ordered)), 0))]
-        return Reach(self.inside[ordered], best, self.leaving)
+        return CoverIndex(self.inside[ordered], best, self.leaving)
 
     def _check_empty_answers(self) -> _Conflict | None:
         """Return the conflict of the first "empty" answer whose gaps are all covered, or None."""
         import numpy as np
 
-        from splitbrain.checkers.monitors.kernels import next_free
+        from splitbrain.checkers.monitors.kernels import fill_next_free
 
         at, call, ret = self.hole
         if not len(at):
             return None
         free = np.zeros(self.end + 1, np.int64)
-        next_free(self.inside, self.leaving, free)
+        fill_next_free(self.inside, self.leaving, free)
         wrong = np.flatnonzero(free[call] >= ret)
         if not len(wrong):
             return None
         hole = wrong[0]
-        chosen = fewest(int(call[hole]), int(ret[hole]), self._build_cover_index(np.arange(len(self.value))))
+        chosen = find_smallest_cover(int(call[hole]), int(ret[hole]), self._build_cover_index(np.arange(len(self.value))))
         assert chosen is not None
         return _Conflict(self.value[chosen], [int(at[hole])])
 
     def _check_queue(self) -> list[int] | None:
-        from splitbrain.checkers.monitors.kernels import both_in_front, overtaken
+        from splitbrain.checkers.monitors.kernels import find_two_at_front, find_overtaking
 
-        pair = overtaken(self.called, self.inside, self.leaving, self.first, self._make_scratch(), self._make_scratch())
+        pair = find_overtaking(self.called, self.inside, self.leaving, self.first, self._make_scratch(), self._make_scratch())
         if pair[0] < 0 and len(self.look[0]):
-            pair = both_in_front(self.first, self.leaving, self._make_scratch())
+            pair = find_two_at_front(self.first, self.leaving, self._make_scratch())
         return list(pair) if pair[0] >= 0 else None
 
     def _link_peeks(self) -> tuple[Numbers, Numbers]:
@@ -306,26 +306,26 @@ class _Key(NamedTuple):
     def _check_priority_queue(self, smallest: bool) -> list[int] | None:
         import numpy as np
 
-        from splitbrain.checkers.monitors.kernels import blocked
+        from splitbrain.checkers.monitors.kernels import find_blocked_op
 
         order = np.argsort(self.value if smallest else -self.value, kind="stable")
         _, calls, rets = self.look
-        row, look = blocked(order, self.inside, self.leaving, self.gone, *self._link_peeks(), calls, rets, np.arange(self.end + 1))
+        row, look = find_blocked_op(order, self.inside, self.leaving, self.gone, *self._link_peeks(), calls, rets, np.arange(self.end + 1))
         if row < 0:
             return None
         begin, end = (calls[look], rets[look]) if look >= 0 else (self.leaving[row], self.gone[row])
         above = order[: int(np.flatnonzero(order == row)[0])]
-        chosen = fewest(int(begin), int(end), self._build_cover_index(above))
+        chosen = find_smallest_cover(int(begin), int(end), self._build_cover_index(above))
         assert chosen is not None
         return [row, *chosen]
 
     def _check_stack(self) -> list[int] | None:
         import numpy as np
 
-        from splitbrain.checkers.monitors.kernels import segments, take_out
+        from splitbrain.checkers.monitors.kernels import number_segments, peel_values
 
         rows, looks = len(self.value), len(self.look[0])
-        segment, count = segments(self.inside, self.leaving, np.zeros(self.end + 1, np.int64))
+        segment, count = number_segments(self.inside, self.leaving, np.zeros(self.end + 1, np.int64))
         size = 1 << max(0, int(count - 1).bit_length())
         capacity = 2 * rows + 2 * looks
         out = np.zeros(rows, np.bool_)
@@ -333,7 +333,7 @@ class _Key(NamedTuple):
         later = [np.zeros(rows, np.int64) for _ in range(2)]
         froms, tos = segment[self.look[1]], segment[self.look[2] - 1] + 1
         bounds = (self.called, self.inside, self.leaving, self.gone)
-        left = take_out(*bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
+        left = peel_values(*bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
         if not left:
             return None
         stuck = np.flatnonzero(~out)
@@ -341,12 +341,12 @@ class _Key(NamedTuple):
         cover_index = self._build_cover_index(stuck)
 
         def cover(begin: int, end: int, row: int) -> list[int] | None:
-            found = fewest(begin, end, cover_index)
+            found = find_smallest_cover(begin, end, cover_index)
             if found is not None and row in found:  # a peek within its own value's critical interval
-                return fewest(begin, end, self._build_cover_index(stuck[stuck != row]))
+                return find_smallest_cover(begin, end, self._build_cover_index(stuck[stuck != row]))
             return found
 
-        return min((closed(int(start), self._windows, cover) for start in stuck[:STARTS]), key=len)
+        return min((find_blocking_set(int(start), self._windows, cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)
 
     def _windows(self, row: int) -> Iterable[tuple[int, int]]:
         """Yield the range of gaps in which each operation on a row must take effect."""
@@ -357,13 +357,13 @@ class _Key(NamedTuple):
             yield int(self.look[1][look]), int(self.look[2][look])
 
 
-def sift_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Sifted | None:
+def prefilter_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Prefiltered | None:
     """Prefilter a history of sets, keeping the elements that conflict or change more than once. Return None if it does not apply."""
     import numpy as np
 
     from splitbrain.checkers.monitors import kernels
 
-    role, partner = roles_of(columns, names, keyed), columns.pair()
+    role, partner = assign_roles(columns, names, keyed), columns.pair()
     if role is None or partner is None or columns.pairs:
         return None
     capacity = int((columns.kind == 0).sum())
@@ -371,14 +371,14 @@ def sift_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Sifted |
     of_key, of_value, adds, removes, begun, entered, seen, left, removal = (np.empty(capacity, np.int64) for _ in range(9))
     odd, number = np.zeros(capacity, np.bool_), np.empty(len(columns.kind), np.int64)
     read = (columns.kind, role, columns.key, columns.value, columns.null, columns.result, partner, hashed, of_key, of_value)
-    count = kernels.elements(*read, adds, removes, begun, entered, seen, left, removal, odd, number)
+    count = kernels.collect_elements(*read, adds, removes, begun, entered, seen, left, removal, odd, number)
     if count < 0:
         return None
     bad = np.zeros(capacity, np.int8)
     known = (adds, removes, begun, entered, seen, left, removal, odd, number)
-    kernels.judge_elements(count, columns.kind, role, columns.result, partner, *known, bad)
+    kernels.check_elements(count, columns.kind, role, columns.result, partner, *known, bad)
     invoked = np.flatnonzero((columns.kind == 0) & (number >= 0))
     wanted = invoked[bad[number[invoked]] > 0]
     done = partner[wanted]
     left = np.sort(np.concatenate([wanted, done[done >= 0]]))
-    return Sifted(columns.keys, bool(columns.result.any()), left, int((bad == 1).sum()))
+    return Prefiltered(columns.keys, bool(columns.result.any()), left, int((bad == 1).sum()))

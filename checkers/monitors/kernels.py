@@ -16,24 +16,24 @@ These input arrays have one entry per line of the history:
 
 from __future__ import annotations
 
-from splitbrain.checkers.linearizable.kernels import slot
+from splitbrain.checkers.linearizable.kernels import find_slot
 from splitbrain.checkers.monitors import cover, deadlines, peel, priority_queue, queue
 from splitbrain.harness.compiled.kernels import njit
 
 ADDS, REMOVES, LOOKS = range(3)  # roles of an f
-FINE, BAD, EXACT = range(3)  # status of a key: no value is wrong by itself; one is; the plain path must check the key
+FINE, BAD, NEEDS_PLAIN = range(3)  # status of a key: no value is wrong by itself; one is; the plain path must check the key
 
-next_free = njit(cache=True, nogil=True)(cover.next_free)
-overtaken = njit(cache=True, nogil=True)(queue.overtaken)
-both_in_front = njit(cache=True, nogil=True)(queue.both_in_front)
-blocked = njit(cache=True, nogil=True)(priority_queue.blocked)
-earliest = njit(cache=True, nogil=True)(deadlines.earliest)
-segments = njit(cache=True, nogil=True)(peel.segments)
-take_out = njit(cache=True, nogil=True)(peel.peel)
+fill_next_free = njit(cache=True, nogil=True)(cover.fill_next_free)
+find_overtaking = njit(cache=True, nogil=True)(queue.find_overtaking)
+find_two_at_front = njit(cache=True, nogil=True)(queue.find_two_at_front)
+find_blocked_op = njit(cache=True, nogil=True)(priority_queue.find_blocked_op)
+fill_deadlines = njit(cache=True, nogil=True)(deadlines.fill_deadlines)
+number_segments = njit(cache=True, nogil=True)(peel.number_segments)
+peel_values = njit(cache=True, nogil=True)(peel.peel_values)
 
 
 @njit(cache=True, nogil=True)
-def by_key(key, starts, order, local):  # type: ignore[no-untyped-def]
+def sort_by_key(key, starts, order, local):  # type: ignore[no-untyped-def]
     """Counting-sort the lines by key into `order`. Key k begins at starts[k], and `local` has each line's number within its key."""
     for i in range(len(key)):
         starts[key[i] + 1] += 1
@@ -48,7 +48,7 @@ def by_key(key, starts, order, local):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def tabulate(  # type: ignore[no-untyped-def]
+def fill_tables(  # type: ignore[no-untyped-def]
     order, local, starts, kind, role, value, null, partner, table, of_key, of_value, called, inside, leaving, gone, first,
     look_row, look_call, look_ret, hole_at, hole_call, hole_ret, rows, looks, holes, status, wrong,
 ):  # fmt: skip
@@ -71,16 +71,16 @@ def tabulate(  # type: ignore[no-untyped-def]
             done = partner[i]
             if done >= 0 and kind[done] == 2:
                 continue
-            place = slot(table, k, value[i], of_key, of_value)
+            place = find_slot(table, k, value[i], of_key, of_value)
             if null[i] or table[place] >= 0:
-                status[k] = EXACT
+                status[k] = NEEDS_PLAIN
                 break
             table[place] = r
             of_key[r], of_value[r], called[r] = k, value[i], local[i]
             inside[r] = local[done] if done >= 0 and kind[done] == 1 else end
             leaving[r], gone[r], first[r] = end, end, end
             r += 1
-        if status[k] == EXACT:
+        if status[k] == NEEDS_PLAIN:
             continue
         for at in range(a, b):
             i = order[at]
@@ -93,7 +93,7 @@ def tabulate(  # type: ignore[no-untyped-def]
                 hole_at[h], hole_call[h], hole_ret[h] = i, local[i], local[done]
                 h += 1
                 continue
-            row = table[slot(table, k, value[done], of_key, of_value)]
+            row = table[find_slot(table, k, value[done], of_key, of_value)]
             # never added, seen too early, or removed twice
             if row < 0 or local[done] < called[row] or (role[i] == REMOVES and gone[row] < end):
                 if status[k] == FINE:
@@ -120,7 +120,7 @@ def tabulate(  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def elements(  # type: ignore[no-untyped-def]
+def collect_elements(  # type: ignore[no-untyped-def]
     kind, role, key, value, null, result, partner, table, of_key, of_value, adds, removes, begun, entered, seen, left, removal, odd, number,
 ):  # fmt: skip
     """Collect the bounds of each element of a set. Return the number of elements, or -1 for an unusual op (a null, another element).
@@ -149,7 +149,7 @@ def elements(  # type: ignore[no-untyped-def]
         answer = answer - 2 if answer > 2 else answer  # now 0 is none, 1 true, 2 false
         if outcome == 1 and answer == 0 and role[i] == LOOKS:
             return -1
-        place = slot(table, key[i], value[i], of_key, of_value)
+        place = find_slot(table, key[i], value[i], of_key, of_value)
         element = table[place]
         if element < 0:
             element = table[place] = count
@@ -178,7 +178,7 @@ def elements(  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def judge_elements(  # type: ignore[no-untyped-def]
+def check_elements(  # type: ignore[no-untyped-def]
     count, kind, role, result, partner, adds, removes, begun, entered, seen, left, removal, odd, number, bad,
 ):  # fmt: skip
     """Apply the rule of set_object.py to the elements that were added and removed at most once.

@@ -32,7 +32,7 @@ Ints = Sequence[int]
 Work = MutableSequence[int]
 
 
-def segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, int]:
+def number_segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, int]:
     """Number the segments: coverage changes only where a critical interval begins or ends.
 
     Return (gap -> its segment, the number of segments). `segment` must start as zeros, and is filled in place.
@@ -50,7 +50,7 @@ def segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, int]:
     return segment, number + 1
 
 
-def peel(
+def peel_values(
     called: Ints, inside: Ints, leaving: Ints, gone: Ints, segment: Ints, count: int, head: Ints, after: Ints, look_from: Ints,
     look_to: Ints, begins: Work, ends: Work, owners: Work, low: Work, add: Work, met: MutableSequence[bool], need: Work, todo: Work,
     out: MutableSequence[bool],
@@ -78,17 +78,17 @@ def peel(
                 windows += 1
             look = after[look]
     size = len(low) // 2
-    _plant(inside, leaving, segment, count, low, add, size)
-    order, until = _sorted(begins, windows, count)
-    latest = _latest(ends, order, windows)
+    _build_depth_tree(inside, leaving, segment, count, low, add, size)
+    order, until = _sort_windows(begins, windows, count)
+    latest = _build_window_tree(ends, order, windows)
     filled = 0  # the length of `todo`
     left = rows
     while True:
         # Each newly uncovered segment gives a moment to every window that contains it.
         while low[1] == 0:
-            freed = _take_free(low, add, size)
+            freed = _pop_uncovered(low, add, size)
             while True:
-                window = _take_window(latest, until[freed], freed)
+                window = _pop_window(latest, until[freed], freed)
                 if window < 0:
                     break
                 owner = owners[order[window]]
@@ -103,11 +103,11 @@ def peel(
         kept, before = 0, left
         for at in range(filled):
             row = todo[at]
-            if _seen(row, inside, leaving, segment, head, after, look_from, look_to, met, low, add, size):
+            if _are_peeks_free(row, inside, leaving, segment, head, after, look_from, look_to, met, low, add, size):
                 out[row] = True
                 left -= 1
                 if inside[row] < leaving[row]:
-                    _sink(low, add, size, segment[inside[row]], segment[leaving[row]])
+                    _decrement_range(low, add, size, segment[inside[row]], segment[leaving[row]])
             else:
                 todo[kept] = row
                 kept += 1
@@ -116,7 +116,7 @@ def peel(
             return left
 
 
-def _plant(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, add: Work, size: int) -> None:
+def _build_depth_tree(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, add: Work, size: int) -> None:
     """Build the tree of depths."""
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
@@ -132,7 +132,7 @@ def _plant(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, ad
         add[node] = 0
 
 
-def _sink(low: Work, add: Work, size: int, begin: int, end: int) -> None:
+def _decrement_range(low: Work, add: Work, size: int, begin: int, end: int) -> None:
     """Decrease the depth of the segments [begin, end) by one."""
     a, b = begin + size, end + size
     first, last = a, b - 1
@@ -147,11 +147,11 @@ def _sink(low: Work, add: Work, size: int, begin: int, end: int) -> None:
             add[b] -= 1
         a >>= 1
         b >>= 1
-    _mend(low, add, first)
-    _mend(low, add, last)
+    _update_ancestors(low, add, first)
+    _update_ancestors(low, add, last)
 
 
-def _mend(low: Work, add: Work, node: int) -> None:
+def _update_ancestors(low: Work, add: Work, node: int) -> None:
     """Recompute the minimum in each ancestor of a node."""
     node >>= 1
     while node > 0:
@@ -159,7 +159,7 @@ def _mend(low: Work, add: Work, node: int) -> None:
         node >>= 1
 
 
-def _take_free(low: Work, add: Work, size: int) -> int:
+def _pop_uncovered(low: Work, add: Work, size: int) -> int:
     """Return a segment of depth 0, which must exist, and mark it as handled."""
     node, want = 1, 0
     # Descend to a leaf of depth 0. `want` is the value of `low` that means depth 0, given the `add` of the nodes passed.
@@ -169,11 +169,11 @@ def _take_free(low: Work, add: Work, size: int) -> int:
         if low[node] != want:
             node += 1
     low[node] = FREED
-    _mend(low, add, node)
+    _update_ancestors(low, add, node)
     return node - size
 
 
-def _least(low: Work, add: Work, size: int, begin: int, end: int) -> int:
+def _find_min_depth(low: Work, add: Work, size: int, begin: int, end: int) -> int:
     """Return the minimum depth of the segments [begin, end)."""
     least = FREED
     for leaf in range(begin + size, end + size):
@@ -185,7 +185,7 @@ def _least(low: Work, add: Work, size: int, begin: int, end: int) -> int:
     return least
 
 
-def _seen(
+def _are_peeks_free(
     row: int, inside: Ints, leaving: Ints, segment: Ints, head: Ints, after: Ints, look_from: Ints, look_to: Ints,
     met: MutableSequence[bool], low: Work, add: Work, size: int,
 ) -> bool:  # fmt: skip
@@ -197,14 +197,14 @@ def _seen(
                 return False
             # Within the value's own critical interval, a depth of 1 is the value itself.
             begin, end = max(look_from[look], segment[inside[row]]), min(look_to[look], segment[leaving[row]])
-            if _least(low, add, size, begin, end) > 1:
+            if _find_min_depth(low, add, size, begin, end) > 1:
                 return False
             met[look] = True
         look = after[look]
     return True
 
 
-def _sorted(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int]]:
+def _sort_windows(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int]]:
     """Counting-sort the windows by start. Return (the sorted windows, segment -> how many windows start there or earlier)."""
     until = [0] * (count + 1)
     for window in range(windows):
@@ -221,7 +221,7 @@ def _sorted(begins: Ints, windows: int, count: int) -> tuple[list[int], list[int
     return order, until
 
 
-def _latest(ends: Ints, order: Ints, windows: int) -> list[int]:
+def _build_window_tree(ends: Ints, order: Ints, windows: int) -> list[int]:
     """Build the tree of windows: the leaves are their ends in order of start, and each node has the maximum below it."""
     size = 1
     while size < windows:
@@ -234,7 +234,7 @@ def _latest(ends: Ints, order: Ints, windows: int) -> list[int]:
     return latest
 
 
-def _take_window(latest: Work, before: int, segment: int) -> int:
+def _pop_window(latest: Work, before: int, segment: int) -> int:
     """Remove and return the first window that contains the segment, or -1. Only the first `before` windows start early enough."""
     if latest[1] <= segment or before == 0:
         return -1

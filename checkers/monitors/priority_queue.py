@@ -15,56 +15,56 @@ from __future__ import annotations
 from collections.abc import MutableSequence, Sequence
 from typing import Any
 
-from splitbrain.checkers.monitors.cover import fewest, reach_of
-from splitbrain.checkers.monitors.deadlines import Front, holes_of
-from splitbrain.checkers.monitors.queue import hollow
-from splitbrain.checkers.monitors.table import Found, Table, found_in
+from splitbrain.checkers.monitors.cover import find_smallest_cover, build_cover_index
+from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
+from splitbrain.checkers.monitors.queue import check_empty_answers
+from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict
 
 
-def priority(value: Any) -> float | int | None:
+def get_priority(value: Any) -> float | int | None:
     """Return the number that a frozen value stands for, or None if it is not a number."""
     if isinstance(value, tuple):
         return value[1] if value[0] == "float" else None
     return value if isinstance(value, int) else None
 
 
-def comparable(values: Sequence[Any]) -> bool:
+def are_distinct_numbers(values: Sequence[Any]) -> bool:
     """Return whether all values are numbers and no two are equal. 1 and 1.0 count as equal."""
-    numbers = [priority(value) for value in values]
+    numbers = [get_priority(value) for value in values]
     return None not in numbers and len(set(numbers)) == len(numbers)
 
 
-def conflict(table: Table, *, smallest: bool = False) -> Found | None:
+def find_conflict(table: Table, *, smallest: bool = False) -> Conflict | None:
     """Return a conflict, or None if there is an order. With `smallest`, the smallest value comes first."""
-    numbers: list[Any] = [priority(act.value) for act in table.adds]
+    numbers: list[Any] = [get_priority(act.value) for act in table.adds]
     order = sorted(range(len(numbers)), key=lambda row: numbers[row], reverse=not smallest)
     chains, after = [-1] * len(order), [-1] * len(table.looks)
     for look, (row, _, _, _) in enumerate(table.looks):
         after[look], chains[row] = chains[row], look
     calls, rets = [look[1] for look in table.looks], [look[2] for look in table.looks]
     free = list(range(table.end + 1))
-    row, look = blocked(order, table.inside, table.leaving, table.gone, chains, after, calls, rets, free)
+    row, look = find_blocked_op(order, table.inside, table.leaving, table.gone, chains, after, calls, rets, free)
     if row < 0:
-        return hollow(table)
+        return check_empty_answers(table)
     begin, end = (calls[look], rets[look]) if look >= 0 else (table.leaving[row], table.gone[row])
     above = order[: order.index(row)]
-    chosen = fewest(begin, end, reach_of(above, table.inside, table.leaving))
+    chosen = find_smallest_cover(begin, end, build_cover_index(above, table.inside, table.leaving))
     assert chosen is not None
-    return found_in(table, "order", "look" if look >= 0 else "order", [row, *chosen])
+    return build_conflict(table, "order", "look" if look >= 0 else "order", [row, *chosen])
 
 
-def fronts(table: Table, *, smallest: bool = False) -> tuple[list[int], list[Front]]:
+def list_fronts(table: Table, *, smallest: bool = False) -> tuple[list[int], list[Front]]:
     """Return each row's key, its rank by priority, and the fronts: all removes, peeks and "empty" answers. See deadlines.py."""
-    numbers: list[Any] = [priority(act.value) for act in table.adds]
+    numbers: list[Any] = [get_priority(act.value) for act in table.adds]
     keys = [0] * len(numbers)
     for rank, row in enumerate(sorted(range(len(numbers)), key=lambda row: numbers[row], reverse=smallest)):
         keys[row] = rank
     removed = [Front(keys[row], table.leaving[row], table.gone[row], row) for row, act in enumerate(table.removes) if act is not None]
     looked = [Front(keys[row], call, ret, row) for row, call, ret, _ in table.looks]
-    return keys, removed + looked + holes_of(table)
+    return keys, removed + looked + list_empty_fronts(table)
 
 
-def blocked(
+def find_blocked_op(
     order: Sequence[int],
     inside: Sequence[int],
     leaving: Sequence[int],
@@ -86,22 +86,22 @@ def blocked(
     """
     never = len(free) - 1
     for row in order:
-        if leaving[row] < never and to_free(free, leaving[row]) >= gone[row]:
+        if leaving[row] < never and find_free_gap(free, leaving[row]) >= gone[row]:
             return row, -1
         look = chains[row]
         while look >= 0:
-            if to_free(free, calls[look]) >= rets[look]:
+            if find_free_gap(free, calls[look]) >= rets[look]:
                 return row, look
             look = after[look]
         # Mark this value's critical interval, skipping what is already marked.
-        gap = to_free(free, inside[row])
+        gap = find_free_gap(free, inside[row])
         while gap < leaving[row]:
             free[gap] = gap + 1
-            gap = to_free(free, gap)
+            gap = find_free_gap(free, gap)
     return -1, -1
 
 
-def to_free(free: MutableSequence[int], gap: int) -> int:
+def find_free_gap(free: MutableSequence[int], gap: int) -> int:
     """Return the first uncovered gap from `gap` on, with path halving."""
     while free[gap] != gap:
         free[gap] = free[free[gap]]

@@ -22,44 +22,44 @@ from __future__ import annotations
 
 from collections.abc import MutableSequence, Sequence
 
-from splitbrain.checkers.monitors.cover import fewest, next_free, reach_of
-from splitbrain.checkers.monitors.deadlines import Front, holes_of
-from splitbrain.checkers.monitors.table import Found, Table, found_in
+from splitbrain.checkers.monitors.cover import find_smallest_cover, fill_next_free, build_cover_index
+from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
+from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict
 
 
-def conflict(table: Table) -> Found | None:
+def find_conflict(table: Table) -> Conflict | None:
     """Return a conflict, or None if there is an order."""
     size = table.end + 1
-    pair = overtaken(table.called, table.inside, table.leaving, table.first, [-1] * size, [-1] * size)
+    pair = find_overtaking(table.called, table.inside, table.leaving, table.first, [-1] * size, [-1] * size)
     rule = "order"
     if pair[0] < 0 and table.looks:
-        pair, rule = both_in_front(table.first, table.leaving, [-1] * size), "front"
+        pair, rule = find_two_at_front(table.first, table.leaving, [-1] * size), "front"
     if pair[0] >= 0:
-        return found_in(table, "order", rule, pair)
-    return hollow(table)
+        return build_conflict(table, "order", rule, pair)
+    return check_empty_answers(table)
 
 
-def fronts(table: Table) -> tuple[list[int], list[Front]]:
+def list_fronts(table: Table) -> tuple[list[int], list[Front]]:
     """Return each row's key, all equal, and the fronts: each value's first remove or peek, and the "empty" answers. See deadlines.py."""
     seen = [Front(0, table.called[row], first, row) for row, first in enumerate(table.first) if first < table.end]
-    return [1] * len(table.adds), seen + holes_of(table)
+    return [1] * len(table.adds), seen + list_empty_fronts(table)
 
 
-def hollow(table: Table) -> Found | None:
+def check_empty_answers(table: Table) -> Conflict | None:
     """Return a conflict for the first "empty" answer during which the object was never possibly empty, or None."""
     if not table.holes:
         return None
     free, rows = [0] * (table.end + 1), range(len(table.adds))
-    next_free(table.inside, table.leaving, free)
+    fill_next_free(table.inside, table.leaving, free)
     for hole, (call, ret, _) in enumerate(table.holes):
         if free[call] >= ret:
-            chosen = fewest(call, ret, reach_of(rows, table.inside, table.leaving))
+            chosen = find_smallest_cover(call, ret, build_cover_index(rows, table.inside, table.leaving))
             assert chosen is not None
-            return found_in(table, "empty", "empty", chosen, [hole])
+            return build_conflict(table, "empty", "empty", chosen, [hole])
     return None
 
 
-def overtaken(
+def find_overtaking(
     called: Sequence[int],
     inside: Sequence[int],
     leaving: Sequence[int],
@@ -86,7 +86,7 @@ def overtaken(
     return -1, -1
 
 
-def both_in_front(first: Sequence[int], leaving: Sequence[int], owner: MutableSequence[int]) -> tuple[int, int]:
+def find_two_at_front(first: Sequence[int], leaving: Sequence[int], owner: MutableSequence[int]) -> tuple[int, int]:
     """Find two values that were each at the front before the other's last remove or peek was invoked. Return their rows, or (-1, -1).
 
     `owner` is a scratch array of -1 with one entry more than there are gaps. It maps each gap to the row that is certainly at the front

@@ -22,27 +22,27 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.checkers.linearizable.operations import INFINITY
-from splitbrain.checkers.monitors.acts import ADD, CONTAINS, REMOVE, Act
-from splitbrain.checkers.monitors.table import Found
+from splitbrain.checkers.monitors.operations import ADD, CONTAINS, REMOVE, Act
+from splitbrain.checkers.monitors.table import Conflict
 
 
 class OutOfBudget(Exception):
     """The search needs more configurations than its budget allows."""
 
 
-def conflict(acts: Sequence[Act], budget: int) -> Found | None:
+def find_conflict(acts: Sequence[Act], budget: int) -> Conflict | None:
     """Return a conflict, or None if the operations on one element have an order. Raises OutOfBudget."""
-    return _plain(acts) if _once(acts) else _frontier(acts, budget)
+    return _check_bounds(acts) if _is_changed_once(acts) else _search(acts, budget)
 
 
-def _once(acts: Sequence[Act]) -> bool:
+def _is_changed_once(acts: Sequence[Act]) -> bool:
     """Return whether the element was added at most once and removed at most once, each time with an answer or an unknown outcome."""
     changing = [act for act in acts if act.kind in (ADD, REMOVE) and act.result is not False]
     adds = sum(act.kind == ADD for act in changing)
     return adds <= 1 and len(changing) - adds <= 1 and all(act.result is not None or act.crashed for act in changing)
 
 
-def _plain(acts: Sequence[Act]) -> Found | None:
+def _check_bounds(acts: Sequence[Act]) -> Conflict | None:
     """Return the conflict of an element that was added and removed at most once, or None."""
     adds, removes = ([act for act in acts if act.kind == kind and act.result is not False] for kind in (ADD, REMOVE))
     # The element was seen by a contains that answered true, and by an add that answered false.
@@ -53,23 +53,23 @@ def _plain(acts: Sequence[Act]) -> Found | None:
     if adds and adds[0].crashed and not saw and not [act for act in removes if not act.crashed]:
         return None  # the crashed add need not have taken effect
     if not adds:
-        return Found("fresh", "nobody", [*saw[:1], *removes[:1]][:1]) if saw or removes else None
+        return Conflict("fresh", "nobody", [*saw[:1], *removes[:1]][:1]) if saw or removes else None
     add, remove = adds[0], removes[0] if removes else None
     inside = min((act for act in (add, *saw, *removes)), key=lambda act: act.ret)
     for act in (*saw, *removes):
         if act.ret < add.call:
-            return Found("fresh", "early", [add, act], until=act.ret)
+            return Conflict("fresh", "early", [add, act], until=act.ret)
         if remove is not None and remove.ret < act.call:
-            return Found("repeat", "after", [add, remove, act], until=act.ret)
+            return Conflict("repeat", "after", [add, remove, act], until=act.ret)
     leaving = max((act for act in (add, *saw, *removes)), key=lambda act: act.call) if remove is not None else None
     for act in missed:
         if act.call > inside.ret and (leaving is None or act.ret < leaving.call):
             witness = {one.index: one for one in (add, inside, *removes, *([leaving] if leaving is not None else []), act)}
-            return Found("lost", "inside", sorted(witness.values(), key=lambda one: one.call))
+            return Conflict("lost", "inside", sorted(witness.values(), key=lambda one: one.call))
     return None
 
 
-def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
+def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
     """Search for an order, advancing a frontier of configurations at each return. Return a conflict if it becomes empty."""
     events = sorted([(act.call, 0, number) for number, act in enumerate(acts)] + [(act.ret, 1, number) for number, act in enumerate(acts)])
     pending: list[int] = []
@@ -87,7 +87,7 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
             budget -= 1
             if budget < 0:
                 raise OutOfBudget
-            done = done.union(other for other in pending if quiet(acts[other]) and _after(present, acts[other]) is present)
+            done = done.union(other for other in pending if is_read_only(acts[other]) and _step(present, acts[other]) is present)
             if number in done:
                 frontier.add((present, done - {number}))
                 continue
@@ -95,7 +95,7 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
             first: dict[tuple[str, bool | None], int] = {}
             for other in pending:
                 act = acts[other]
-                if other not in done and not quiet(act) and _after(present, act) is not None:
+                if other not in done and not is_read_only(act) and _step(present, act) is not None:
                     signature = (act.kind, act.result)
                     if signature not in first or act.ret < acts[first[signature]].ret:
                         first[signature] = other
@@ -105,17 +105,17 @@ def _frontier(acts: Sequence[Act], budget: int) -> Found | None:
                     reached.add(config)
                     waiting.append(config)
         if not frontier:
-            return Found("order", "search", [act for act in acts if act.call < at], until=at)
+            return Conflict("order", "search", [act for act in acts if act.call < at], until=at)
         pending.remove(number)
     return None
 
 
-def quiet(act: Act) -> bool:
+def is_read_only(act: Act) -> bool:
     """Return whether the operation changes nothing, whenever it takes effect."""
     return act.kind == CONTAINS or act.result is False
 
 
-def _after(present: bool, act: Act) -> bool | None:
+def _step(present: bool, act: Act) -> bool | None:
     """Return whether the element is present after the operation, or None if its answer would be wrong."""
     if act.kind == CONTAINS:
         return present if act.result is present else None

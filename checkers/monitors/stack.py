@@ -17,19 +17,19 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from splitbrain.checkers.monitors.cover import closed, fewest, reach_of
-from splitbrain.checkers.monitors.deadlines import Front, holes_of
-from splitbrain.checkers.monitors.peel import peel, segments
-from splitbrain.checkers.monitors.queue import hollow
-from splitbrain.checkers.monitors.table import Found, Table, found_in
+from splitbrain.checkers.monitors.cover import find_blocking_set, find_smallest_cover, build_cover_index
+from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
+from splitbrain.checkers.monitors.peel import peel_values, number_segments
+from splitbrain.checkers.monitors.queue import check_empty_answers
+from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict
 
-STARTS = 8  # stuck values that are tried as the start of a small blocking set
+MAX_BLOCKING_STARTS = 8  # stuck values that are tried as the start of a small blocking set
 
 
-def conflict(table: Table) -> Found | None:
+def find_conflict(table: Table) -> Conflict | None:
     """Return a conflict, or None if there is an order."""
     rows = len(table.adds)
-    segment, count = segments(table.inside, table.leaving, [0] * (table.end + 1))
+    segment, count = number_segments(table.inside, table.leaving, [0] * (table.end + 1))
     size = 1
     while size < count:
         size *= 2
@@ -43,34 +43,34 @@ def conflict(table: Table) -> Found | None:
     max_windows = 2 * rows + 2 * len(looks)
     windows = ([0] * max_windows, [0] * max_windows, [0] * max_windows)
     froms, tos = [look[1] for look in looks], [look[2] for look in looks]
-    left = peel(*bounds, segment, count, head, after, froms, tos, *windows, *depths, met, *work, out)
+    left = peel_values(*bounds, segment, count, head, after, froms, tos, *windows, *depths, met, *work, out)
     if not left:
-        return hollow(table)
+        return check_empty_answers(table)
     # Many values may remain. As the witness, find a few that block each other.
     stuck = [row for row in range(rows) if not out[row]]
 
-    cover_index = reach_of(stuck, table.inside, table.leaving)
+    cover_index = build_cover_index(stuck, table.inside, table.leaving)
 
     def cover(begin: int, end: int, row: int) -> list[int] | None:
-        found = fewest(begin, end, cover_index)
+        found = find_smallest_cover(begin, end, cover_index)
         if found is not None and row in found:  # a peek within its own value's critical interval
-            return fewest(begin, end, reach_of((other for other in stuck if other != row), table.inside, table.leaving))
+            return find_smallest_cover(begin, end, build_cover_index((other for other in stuck if other != row), table.inside, table.leaving))
         return found
 
-    chosen = min((closed(start, partial(windows_of, table), cover) for start in stuck[:STARTS]), key=len)
-    return found_in(table, "order", "order", chosen)
+    chosen = min((find_blocking_set(start, partial(iter_windows, table), cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)
+    return build_conflict(table, "order", "order", chosen)
 
 
-def fronts(table: Table) -> tuple[list[int], list[Front]]:
+def list_fronts(table: Table) -> tuple[list[int], list[Front]]:
     """Return each row's key, the call of its push, and the fronts: all pops, peeks and "empty" answers. See deadlines.py."""
     removed = [
         Front(table.inside[row], table.leaving[row], table.gone[row], row) for row, act in enumerate(table.removes) if act is not None
     ]
     looked = [Front(table.inside[row], call, ret, row) for row, call, ret, _ in table.looks]
-    return list(table.called), removed + looked + holes_of(table)
+    return list(table.called), removed + looked + list_empty_fronts(table)
 
 
-def windows_of(table: Table, row: int) -> Iterator[tuple[int, int]]:
+def iter_windows(table: Table, row: int) -> Iterator[tuple[int, int]]:
     """Yield the gaps [begin, end) in which each operation on a value must take effect."""
     yield table.called[row], table.inside[row]
     if table.leaving[row] < table.end:

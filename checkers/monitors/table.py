@@ -21,10 +21,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.monitors.acts import ADD, EMPTY, MISSING, PEEK, REMOVE, Act
+from splitbrain.checkers.monitors.operations import ADD, EMPTY, CRASHED_REMOVE, PEEK, REMOVE, Act
 
 
-class Found(NamedTuple):
+class Conflict(NamedTuple):
     """A conflict: a few operations that have no order.
 
     kind   the kind of anomaly: fresh, repeat, order, empty or lost
@@ -67,7 +67,7 @@ class Table(NamedTuple):
     points: list[int]
 
 
-def unique(acts: Sequence[Act]) -> bool:
+def has_unique_adds(acts: Sequence[Act]) -> bool:
     """Return whether no value is added twice."""
     seen = set()
     for act in acts:
@@ -78,7 +78,7 @@ def unique(acts: Sequence[Act]) -> bool:
     return True
 
 
-def tabulate(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Table | Found:
+def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Table | Conflict:
     """Return the table of operations with unique values, or a conflict if the operations on a single value already have no order.
 
     `removed` maps values to the crashed removes that are assumed to have taken them.
@@ -92,24 +92,24 @@ def tabulate(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> Tabl
             continue
         add = adds.get(act.value)
         if add is None:
-            return Found("fresh", "nobody", [act], until=act.ret)
+            return Conflict("fresh", "nobody", [act], until=act.ret)
         if act.ret < add.call:
-            return Found("fresh", "early", [add, act], until=act.ret)
+            return Conflict("fresh", "early", [add, act], until=act.ret)
         if act.kind == REMOVE:
             if (other := removes.get(act.value)) is not None:
-                return Found("repeat", "twice", [add, other, act], until=max(other.ret, act.ret))
+                return Conflict("repeat", "twice", [add, other, act], until=max(other.ret, act.ret))
             removes[act.value] = act
     for act in acts:
         if act.kind == PEEK and (remove := removes.get(act.value)) is not None and remove.ret < act.call:
-            return Found("repeat", "after", [adds[act.value], remove, act], until=act.ret)
+            return Conflict("repeat", "after", [adds[act.value], remove, act], until=act.ret)
     rows = [act for act in adds.values() if not act.crashed or act.value in seen]
     looks = [act for act in acts if act.kind == PEEK]
     holes = [act for act in acts if act.kind == EMPTY and not act.crashed]
-    missing = [act for act in acts if act.kind == MISSING and act.index not in used]
-    return _fill(rows, [removes.get(act.value) for act in rows], looks, holes, missing)
+    missing = [act for act in acts if act.kind == CRASHED_REMOVE and act.index not in used]
+    return _compute_bounds(rows, [removes.get(act.value) for act in rows], looks, holes, missing)
 
 
-def _fill(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: list[Act], missing: list[Act]) -> Table:
+def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: list[Act], missing: list[Act]) -> Table:
     everything = [*rows, *(act for act in removes if act is not None), *looks, *holes, *missing]
     points = sorted({at for act in everything for at in ((act.call,) if act.crashed else (act.call, act.ret))})
     rank = {at: number for number, at in enumerate(points)}
@@ -137,7 +137,7 @@ def _fill(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: l
     return Table(end, called, inside, leaving, gone, first, rows, removes, peeks, empty, crashed_removes, points)
 
 
-def found_in(table: Table, kind: str, rule: str, rows: Sequence[int], holes: Sequence[int] = ()) -> Found:
+def build_conflict(table: Table, kind: str, rule: str, rows: Sequence[int], holes: Sequence[int] = ()) -> Conflict:
     """Build the conflict of these rows and "empty" answers, with all operations on their values in order of invocation."""
     chosen = set(rows)
     removes = [table.removes[row] for row in rows]
@@ -145,4 +145,4 @@ def found_in(table: Table, kind: str, rule: str, rows: Sequence[int], holes: Seq
     found += [look[3] for look in table.looks if look[0] in chosen]
     found += [table.holes[hole][2] for hole in holes]
     acts = sorted({act.index: act for act in found}.values(), key=lambda act: act.call)
-    return Found(kind, rule, acts, [table.adds[row].value for row in rows])
+    return Conflict(kind, rule, acts, [table.adds[row].value for row in rows])

@@ -11,30 +11,30 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from splitbrain.checkers.linearizable.operations import INFINITY
-from splitbrain.checkers.monitors.acts import ADD, EMPTY, PEEK, REMOVE, Act
-from splitbrain.checkers.monitors.table import Found
+from splitbrain.checkers.monitors.operations import ADD, EMPTY, PEEK, REMOVE, Act
+from splitbrain.checkers.monitors.table import Conflict
 
-TRIES, EFFORT = 600, 3_000_000  # attempts to drop something; operations that all attempts together may examine
-Decide = Callable[[Sequence[Act]], Found | None]
+MAX_ATTEMPTS, MAX_EXAMINED_OPS = 600, 3_000_000  # attempts to drop something; operations that all attempts together may examine
+Decide = Callable[[Sequence[Act]], Conflict | None]
 
 
-def smallest(found: Found, acts: Sequence[Act], decide: Decide) -> list[Act]:
+def shrink_conflict(found: Conflict, acts: Sequence[Act], decide: Decide) -> list[Act]:
     """Return a container's conflict shrunk until, within the budget, no value, peek or "empty" answer can be dropped."""
-    return _whole(found, acts) if found.until >= 0 else _without_units(found.acts, lambda subset: decide(subset) is not None)
+    return _add_ops_of_value(found, acts) if found.until >= 0 else _drop_units(found.acts, lambda subset: decide(subset) is not None)
 
 
-def _whole(found: Found, acts: Sequence[Act]) -> list[Act]:
+def _add_ops_of_value(found: Conflict, acts: Sequence[Act]) -> list[Act]:
     """Return the operations of a conflict about one value, with all adds and removes of that value that may matter."""
     values = {act.value for act in found.acts}
     kept = {act.index for act in found.acts}
     return [act for act in acts if act.index in kept or (act.value in values and act.kind in (ADD, REMOVE) and act.call < found.until)]
 
 
-def _without_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
+def _drop_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
     """Drop units (a whole value, a peek, an "empty" answer) in chunks of halving size while the conflict remains."""
-    acts, tries = list(acts), min(TRIES, EFFORT // len(acts))
-    units: list[Callable[[Act], bool]] = [_is_value(value) for value in dict.fromkeys(act.value for act in acts if act.kind == ADD)]
-    units += [_is_act(act.index) for act in acts if act.kind in (PEEK, EMPTY)]
+    acts, tries = list(acts), min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(acts))
+    units: list[Callable[[Act], bool]] = [_match_value(value) for value in dict.fromkeys(act.value for act in acts if act.kind == ADD)]
+    units += [_match_op(act.index) for act in acts if act.kind in (PEEK, EMPTY)]
     chunk = max(1, len(units) // 2)
     while units and tries:
         changed, at = False, 0
@@ -55,27 +55,27 @@ def _without_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) 
     return before if fails(before) else acts
 
 
-def _is_value(value: Any) -> Callable[[Act], bool]:
+def _match_value(value: Any) -> Callable[[Act], bool]:
     return lambda act: act.kind in (ADD, REMOVE, PEEK) and act.value == value
 
 
-def _is_act(index: int) -> Callable[[Act], bool]:
+def _match_op(index: int) -> Callable[[Act], bool]:
     return lambda act: act.index == index
 
 
-def smallest_of_element(found: Found, acts: Sequence[Act], decide: Decide, quiet: Callable[[Act], bool]) -> list[Act]:
+def shrink_element_conflict(found: Conflict, acts: Sequence[Act], decide: Decide, quiet: Callable[[Act], bool]) -> list[Act]:
     """Return the operations of a conflict on one element of a set, without the read-only ones that are not needed."""
     until = found.until if found.until >= 0 else max(act.ret for act in found.acts if act.ret < INFINITY)
     kept = {act.index for act in found.acts}
     chosen = [act for act in acts if act.index in kept or (not quiet(act) and act.call < until)]
-    for act in [act for act in chosen if quiet(act)][: min(TRIES, EFFORT // len(chosen))]:
+    for act in [act for act in chosen if quiet(act)][: min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(chosen))]:
         rest = [other for other in chosen if other is not act]
-        if decide(_until(rest, until, quiet)) is not None:
+        if decide(_truncate(rest, until, quiet)) is not None:
             chosen = rest
     return chosen
 
 
-def _until(acts: Sequence[Act], until: int, quiet: Callable[[Act], bool]) -> list[Act]:
+def _truncate(acts: Sequence[Act], until: int, quiet: Callable[[Act], bool]) -> list[Act]:
     """Return the operations as they were known at a position: those that returned later are still pending."""
     known = [act if act.ret <= until else act._replace(ret=INFINITY) for act in acts if act.call < until]
     return [act for act in known if act.ret <= until or not quiet(act)]

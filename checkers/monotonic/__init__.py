@@ -14,14 +14,14 @@ Source: Jepsen's monotonic tests (CockroachDB, FaunaDB).
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
-from splitbrain.harness.op import INVOKE, OK
+from splitbrain.harness.core.op import INVOKE, OK
 
 
-def _grows(seen: Seen) -> bool:
+def _has_returning_incs(seen: Seen) -> bool:
     """Return whether incs take no argument and return the new value. Otherwise the history belongs to the counter checker."""
     asked, given = (seen.values("inc", type_) for type_ in (INVOKE, OK))
     return "inc" in seen.fs and all(value is None for value in asked) and (not given or any(value is not None for value in given))
@@ -32,6 +32,6 @@ MEANS = {
     "duplicate-value": "two increments returned the same value",
     "nonmonotonic-timestamp": "timestamps contradict the order of values",
 }
-MODELS = {"monotonic": Model("linearizable", [CheckerSpec("monotonic")], fits=_grows)}
+MODELS = {"monotonic": Model("linearizable", [CheckerSpec("monotonic")], fits=_has_returning_incs)}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -13,12 +13,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 
-def _object(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:
+def _describe_model(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:
     """Describe a name for `--as` that is checked with one of the built-in object models."""
     return Model(
         "linearizable",
@@ -30,23 +30,23 @@ def _object(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[st
     )
 
 
-_ENDS = [f"{verb}_{end}" for verb in ("push", "pop", "peek") for end in ("front", "back")]
-_LOCK = ("acquire", "release", "lock", "unlock")
-_SUM = ("add", "subtract", "sub", "increment", "inc", "incr", "decrement", "dec", "decr", "add-and-get", "get-and-add", "read")
+_DEQUE_OPS = [f"{verb}_{end}" for verb in ("push", "pop", "peek") for end in ("front", "back")]
+_LOCK_OPS = ("acquire", "release", "lock", "unlock")
+_COUNTER_OPS = ("add", "subtract", "sub", "increment", "inc", "incr", "decrement", "dec", "decr", "add-and-get", "get-and-add", "read")
 MODELS = {
     "linearizable": Model("linearizable", [CheckerSpec("linearizable")], takes_models=True),
-    "multi-register": _object("multi-register", "txn", "read", "write", never_guessed=True),  # a database has such transactions too
-    "mutex": _object("mutex", *_LOCK),
-    "fenced-mutex": _object("fenced-mutex", *_LOCK),
-    "lease": _object("lease", reads=["holds"]),
+    "multi-register": _describe_model("multi-register", "txn", "read", "write", never_guessed=True),  # a database has such transactions too
+    "mutex": _describe_model("mutex", *_LOCK_OPS),
+    "fenced-mutex": _describe_model("fenced-mutex", *_LOCK_OPS),
+    "lease": _describe_model("lease", reads=["holds"]),
     # never guessed, because it needs the number of permits
-    "semaphore": _object("semaphore", "acquire", "release", "decr", "incr", "down", "up", never_guessed=True),
-    "counter-linearizable": _object("counter", *_SUM),
-    "unordered-queue": _object("unordered-queue", "enqueue", "dequeue"),
-    "deque": _object("deque", *_ENDS, own=_ENDS, reads=[end for end in _ENDS if not end.startswith("push")]),
+    "semaphore": _describe_model("semaphore", "acquire", "release", "decr", "incr", "down", "up", never_guessed=True),
+    "counter-linearizable": _describe_model("counter", *_COUNTER_OPS),
+    "unordered-queue": _describe_model("unordered-queue", "enqueue", "dequeue"),
+    "deque": _describe_model("deque", *_DEQUE_OPS, own=_DEQUE_OPS, reads=[end for end in _DEQUE_OPS if not end.startswith("push")]),
 }
 
-__getattr__ = late(
+__getattr__ = lazy_getattr(
     __name__,
     Linearizable="checker",
     judge_object="checker",

@@ -10,25 +10,25 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.checkers.conventions import NIL_HELP, noted, refuse_nil
+from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, validate_nil
 from splitbrain.checkers.linearizable.operations import show, thaw
-from splitbrain.checkers.linearizable.weaker import STRICT, model_of
-from splitbrain.checkers.objects.calls import objects_of, vocabulary
-from splitbrain.checkers.objects.conventions import of_objects
-from splitbrain.checkers.objects.locks import tell_lock
-from splitbrain.checkers.objects.machine import Machine
+from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
+from splitbrain.checkers.objects.partition import partition_history, get_vocabulary
+from splitbrain.checkers.objects.conventions import suggest_model_settings
+from splitbrain.checkers.objects.locks import explain_lock
+from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.checkers.objects.search import BUDGET, OutOfBudget, search_model
-from splitbrain.checkers.objects.story import next_ops, tell
-from splitbrain.checkers.objects.window import smallest
-from splitbrain.checkers.settings import refuse_nonsense
-from splitbrain.harness.checker import CheckContext, Otherwise
+from splitbrain.checkers.objects.search import DEFAULT_BUDGET, OutOfBudget, search_model
+from splitbrain.checkers.objects.explanation import describe_next_ops, explain_window
+from splitbrain.checkers.objects.window import shrink_window
+from splitbrain.checkers.options import validate_options
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-SHOWN = 8
+MAX_REPORTED = 8
 RULED_OUT = ["linearizable", "strict-serializable"]
 
 
@@ -55,12 +55,12 @@ class Linearizable:
         model: str = "register",
         keyed: str = "auto",
         failed_cas: str = "nothing",
-        budget: int = BUDGET,
+        budget: int = DEFAULT_BUDGET,
         nil: str = "value",
         **settings: Any,
     ) -> None:
-        refuse_nonsense(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        refuse_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
+        validate_nil(nil)
         self.nil = nil
         self.model_name, self.settings = model, settings
         self.model = make_model(model, settings)
@@ -74,7 +74,7 @@ class Linearizable:
         """
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
-        objects = objects_of(noted(history, self.nil), vocabulary(self.model), self.model, self.keyed, self.failed_cas)
+        objects = partition_history(apply_nil_option(history, self.nil), get_vocabulary(self.model), self.model, self.keyed, self.failed_cas)
         bad: list[Anomaly] = []
         over_budget: list[Any] = []
         for (key, _), operations in objects.items():
@@ -88,13 +88,13 @@ class Linearizable:
         facts = {"keys": len({key for key, _ in objects}), "objects": len(objects)}
         if bad:
             bad = sorted(bad, key=lambda anomaly: (len(anomaly.ops), anomaly.ops))
-            locks = [self._explain_as_lock(anomaly, objects, history) for anomaly in bad[:SHOWN]]
-            return self._build_invalid_verdict([*locks, *bad[SHOWN:]], facts, context)
+            locks = [self._explain_as_lock(anomaly, objects, history) for anomaly in bad[:MAX_REPORTED]]
+            return self._build_invalid_verdict([*locks, *bad[MAX_REPORTED:]], facts, context)
         if over_budget:
             of = "" if over_budget[0] is None else f" (first: {show(over_budget[0])})"
             reason = f"{len(over_budget)} of {len(objects)} objects need more than {self.budget} configurations{of}"
             return Verdict("unknown", reason=reason, facts=facts)
-        if not any(observes(operations, self.model) for operations in objects.values()):
+        if not any(has_observations(operations, self.model) for operations in objects.values()):
             return Verdict(
                 "unknown", reason=f"nothing of the {self.model.name} was observed: no successful op shows its state", facts=facts
             )
@@ -105,7 +105,7 @@ class Linearizable:
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
         last = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
         object_ops = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())
-        told = tell_lock(object_ops, last, self.model, anomaly.key, history)
+        told = explain_lock(object_ops, last, self.model, anomaly.key, history)
         if told is None:
             return anomaly
         ops = {index for op in told.operations for index in (op.index, op.done) if index >= 0}
@@ -115,7 +115,7 @@ class Linearizable:
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other settings of the model that might explain the anomalies."""
-        return of_objects(self.model, self.settings, self.nil, history, verdict)
+        return suggest_model_settings(self.model, self.settings, self.nil, history, verdict)
 
     def get_witness_settings(self) -> dict[str, Any]:
         """Return the settings that a verifier needs to read the history in the same way."""
@@ -128,20 +128,20 @@ class Linearizable:
         }
 
     def _build_invalid_verdict(self, bad: list[Anomaly], facts: dict[str, Any], context: CheckContext) -> Verdict:
-        anomalies = bad[:SHOWN]
-        if model_of(context.expected) in STRICT:
+        anomalies = bad[:MAX_REPORTED]
+        if resolve_object_model(context.expected) in STRICT_MODELS:
             return Verdict(False, anomalies=anomalies, counts={"nonlinearizable": len(bad)}, not_models=list(RULED_OUT), facts=facts)
         reason = f"it is not linearizable ({len(bad)} objects); this checker cannot decide whether it is {context.expected}"
         return Verdict("unknown", reason=reason, not_models=list(RULED_OUT), facts={**facts, "nonlinearizable": len(bad)})
 
 
-def observes(operations: Sequence[Operation], model: Model) -> bool:
+def has_observations(operations: Sequence[Operation], model: Model) -> bool:
     """Return whether a completed operation shows something about the object."""
-    machine = Machine(model)
+    machine = MemoizedModel(model)
     return any(model.tells(machine.get_view(op)) for op in operations if not op.crashed)
 
 
-def judge_object(key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = BUDGET) -> Anomaly | None:
+def judge_object(key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = DEFAULT_BUDGET) -> Anomaly | None:
     """Return the anomaly of one object, or None if its operations have an order. Raises OutOfBudget.
 
     `witness` is the start of the anomaly's witness. It must have model, settings, keyed and failed_cas, as in
@@ -150,8 +150,8 @@ def judge_object(key: Any, operations: Sequence[Operation], model: Model, witnes
     stuck = search_model(operations, model, budget)
     if stuck is None:
         return None
-    window = smallest(operations, stuck, model)
-    following = next_ops(window, model)
+    window = shrink_window(operations, stuck, model)
+    following = describe_next_ops(window, model)
     indices = sorted({index for op in window.operations for index in (op.index, op.done) if index >= 0})
     details = {
         "begin": window.begin,
@@ -168,7 +168,7 @@ def judge_object(key: Any, operations: Sequence[Operation], model: Model, witnes
             for other in following
         ],
     }
-    message = tell(window, model, following)
+    message = explain_window(window, model, following)
     return Anomaly("nonlinearizable", message, indices, None, thaw(key), list(RULED_OUT), {**witness, **details})
 
 

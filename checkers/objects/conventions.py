@@ -9,34 +9,34 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from splitbrain.checkers.acts import of_key
-from splitbrain.checkers.conventions import of_registers, of_several
+from splitbrain.checkers.acts import get_acts_of_key
+from splitbrain.checkers.conventions import suggest_register_assumptions, suggest_initial_values
 from splitbrain.checkers.objects.model import Model
-from splitbrain.harness.checker import Otherwise
+from splitbrain.harness.check.protocol import Otherwise
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 REGISTERS = frozenset({"register", "cas-register"})
 
 
-def of_objects(model: Model, settings: Mapping[str, Any], nil: str, history: History, verdict: Verdict) -> Iterator[Otherwise]:
+def suggest_model_settings(model: Model, settings: Mapping[str, Any], nil: str, history: History, verdict: Verdict) -> Iterator[Otherwise]:
     """Yield the other settings that the anomalies suggest."""
     if model.name in REGISTERS:
-        yield from of_registers(history, verdict, settings.get("initial"), nil)
+        yield from suggest_register_assumptions(history, verdict, settings.get("initial"), nil)
     elif model.name == "multi-register":
-        yield from of_several(history, verdict, settings.get("initial"))
+        yield from suggest_initial_values(history, verdict, settings.get("initial"))
     elif model.name == "counter":
-        yield from _counter(settings.get("initial", 0), history, verdict)
+        yield from _suggest_counter_start(settings.get("initial", 0), history, verdict)
     elif model.name == "mutex" and settings.get("holder", "process") == "process":
         yield Otherwise({"holder": "anyone"}, "assumes that only the holder of a lock may release it; if anyone may: -o holder=anyone")
     elif model.name == "semaphore" and isinstance(permits := settings.get("permits"), int):
-        most = permits + max((_asked(anomaly.witness) for anomaly in verdict.anomalies), default=1)
+        most = permits + max((_count_requested_permits(anomaly.witness) for anomaly in verdict.anomalies), default=1)
         yield Otherwise({"permits": most}, f"assumes {permits} permits; if there are {most}: -o permits={most}")
     elif model.name == "priority-queue":
-        yield smallest_first(settings.get("smallest_first", False), "smallest_first=true", "smallest_first=false")
+        yield suggest_opposite_order(settings.get("smallest_first", False), "smallest_first=true", "smallest_first=false")
 
 
-def smallest_first(now: bool, smallest: str, largest: str) -> Otherwise:
+def suggest_opposite_order(now: bool, smallest: str, largest: str) -> Otherwise:
     """Return the opposite assumption about which element comes first. `smallest` and `largest` are the options that select each."""
     sides = ("smallest", "largest", largest) if now else ("largest", "smallest", smallest)
     name, _, value = sides[2].partition("=")
@@ -46,7 +46,7 @@ def smallest_first(now: bool, smallest: str, largest: str) -> Otherwise:
     )
 
 
-def _counter(initial: int, history: History, verdict: Verdict) -> Iterator[Otherwise]:
+def _suggest_counter_start(initial: int, history: History, verdict: Verdict) -> Iterator[Otherwise]:
     """Suggest the first read of the first anomaly as the initial value, if no operation had succeeded before it."""
     for anomaly in verdict.anomalies[:1]:
         reads = [op["result"] for op in anomaly.witness.get("operations", ()) if type(op.get("result")) is int and op["f"] == "read"]
@@ -58,10 +58,10 @@ def _counter(initial: int, history: History, verdict: Verdict) -> Iterator[Other
 def _follows_an_op(history: History, anomaly: Anomaly) -> bool:
     """Return whether an operation on the same object had succeeded before the first quoted read began."""
     began = min(op["call"] for op in anomaly.witness["operations"] if op["f"] == "read")
-    return any(act.ok and act.ret < began for act in of_key(history, anomaly.key))
+    return any(act.ok and act.ret < began for act in get_acts_of_key(history, anomaly.key))
 
 
-def _asked(witness: Mapping[str, Any]) -> int:
+def _count_requested_permits(witness: Mapping[str, Any]) -> int:
     """Return the total number of permits that the quoted operations requested."""
     amounts = [op.get("argument") for op in witness.get("operations", ())]
     return sum(amount if type(amount) is int else 1 for amount in amounts)

@@ -30,7 +30,7 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import INFINITY
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.checkers.objects.search import Effort, Stuck
+from splitbrain.checkers.objects.search import Budget, Stuck
 
 NONE = -1
 
@@ -50,15 +50,15 @@ class Config(NamedTuple):
     mask: int
 
 
-def search_queue(operations: Sequence[Operation], effort: Effort) -> Stuck | None:
+def search_queue(operations: Sequence[Operation], effort: Budget) -> Stuck | None:
     """Return None if there is a linearization, else the point where every order gets stuck. Raises OutOfBudget."""
-    return _Queue(operations, effort).run()
+    return _QueueSearch(operations, effort).run()
 
 
-class _Queue:
+class _QueueSearch:
     """The search of one queue. `call`, `ret` and `value` are indexed by the number of an enqueue; `pending` maps bits to operations."""
 
-    def __init__(self, operations: Sequence[Operation], effort: Effort) -> None:
+    def __init__(self, operations: Sequence[Operation], effort: Budget) -> None:
         self.effort = effort
         results = {op.result for op in operations if op.f != "enqueue"}
         # A crashed enqueue of a value that nobody received can be assumed not to have happened.
@@ -150,7 +150,7 @@ class _Queue:
 class _Round:
     """Handles one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue."""
 
-    def __init__(self, queue: _Queue, now: int, bit: int) -> None:
+    def __init__(self, queue: _QueueSearch, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit
         pending = sorted(queue.pending.items(), key=lambda item: item[1].ret)
         self.nulls = sum(other for other, op in pending if op.result is None)

@@ -17,14 +17,14 @@ from splitbrain.checkers.linearizable.operations import show
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.models.fenced_mutex import FencedMutex
 from splitbrain.checkers.objects.models.lease import Lease
-from splitbrain.checkers.objects.models.mutex import NO, Mutex
+from splitbrain.checkers.objects.models.mutex import REFUSED, Mutex
 from splitbrain.checkers.objects.models.semaphore import Semaphore
 from splitbrain.checkers.objects.operations import Operation
 from splitbrain.harness.history.history import History
 
-TWICE, OVERWRITTEN, LOST = "held-twice", "held-twice-lost", "lost-change"  # kinds of violations
-SHOWN = 12  # maximum number of acquires in a sentence
-LATEST = 16  # acquires examined before the violation; in most histories no more can be active at once
+HELD_TWICE, HELD_TWICE_LOST, LOST_CHANGE = "held-twice", "held-twice-lost", "lost-change"  # kinds of violations
+MAX_ACQUIRES_IN_MESSAGE = 12  # maximum number of acquires in a sentence
+MAX_ACQUIRES_EXAMINED = 16  # acquires examined before the violation; in most histories no more can be active at once
 
 
 class Explanation(NamedTuple):
@@ -49,7 +49,7 @@ class Lock(NamedTuple):
 
     def may_acquire(self, op: Operation) -> bool:
         """Return whether the operation is an acquire that was not refused."""
-        return op.f in ("acquire", "decr") and self.model.result_of(op) != NO
+        return op.f in ("acquire", "decr") and self.model.result_of(op) != REFUSED
 
     def find_release(self, acquire: Operation) -> Operation | None:
         """Return the first release that may have ended this acquire: by its process, or by any if anyone may release the lock."""
@@ -58,18 +58,18 @@ class Lock(NamedTuple):
         return next((op for op in releases if op.ret > acquire.call), None)
 
 
-def tell_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
+def explain_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
     """Explain a violation in terms of the lock, or return None. `last` is the call of the operation that no order explains."""
-    explain = next((explain for kind, explain in TELLING.items() if isinstance(model, kind)), None)
+    explain = next((explain for kind, explain in EXPLAINERS.items() if isinstance(model, kind)), None)
     op = next((op for op in operations if op.call == last), None)
     if explain is None or op is None:
         return None
     noun = "semaphore" if isinstance(model, Semaphore) else "lock"
     name = f"the {noun}" if key is None else f"{noun} {key if isinstance(key, str) and key.isprintable() else show(key)}"
-    return explain(Lock(operations, model, name, _clock(operations, history)), op)
+    return explain(Lock(operations, model, name, _make_time_formatter(operations, history)), op)
 
 
-def _clock(operations: Sequence[Operation], history: History) -> Callable[[Operation], str]:
+def _make_time_formatter(operations: Sequence[Operation], history: History) -> Callable[[Operation], str]:
     """Return a function that formats the time of an operation, or only its index if the history has no times."""
 
     def moment(op: Operation) -> int:
@@ -80,38 +80,38 @@ def _clock(operations: Sequence[Operation], history: History) -> Callable[[Opera
     return lambda op: f"{moment(op) / 1e9:.3f} s (#{op.index})"
 
 
-def _mutex(lock: Lock, op: Operation) -> Explanation | None:
+def _explain_mutex(lock: Lock, op: Operation) -> Explanation | None:
     if op.f == "release":
-        message = f"{_who(op)} released {lock.name} at {lock.at(op)}, and did not hold it"
+        message = f"{_describe_process(op)} released {lock.name} at {lock.at(op)}, and did not hold it"
         return Explanation(message if lock.model.by_process else message.replace("and did not hold it", "which was not held"), [op])
     if not lock.may_acquire(op):
-        return _refused(lock, op, "somebody held it, and nobody did")
+        return _explain_refusal(lock, op, "somebody held it, and nobody did")
     own_end = lock.find_release(op)
-    for first in lock.list_granted(op.ret)[:LATEST]:
+    for first in lock.list_granted(op.ret)[:MAX_ACQUIRES_EXAMINED]:
         end = lock.find_release(first)
         # otherwise `op` may have been released before `first` took effect
         both = first.ret < op.call or own_end is None or own_end.call > op.ret
         if both and (end is None or end.call > op.ret):
-            return _held_twice(lock, first, op, [end for end in (end, own_end) if end is not None])
-    return _tokens(lock, op) if isinstance(lock.model, FencedMutex) else None
+            return _explain_held_twice(lock, first, op, [end for end in (end, own_end) if end is not None])
+    return _explain_tokens(lock, op) if isinstance(lock.model, FencedMutex) else None
 
 
-def _refused(lock: Lock, op: Operation, why: str) -> Explanation:
+def _explain_refusal(lock: Lock, op: Operation, why: str) -> Explanation:
     """Explain a refused acquire that no order explains. It is wrong even by itself, since all locks start free."""
-    return Explanation(f"{_who(op)} did not get {lock.name} at {lock.at(op)}: it was told that {why}", [op])
+    return Explanation(f"{_describe_process(op)} did not get {lock.name} at {lock.at(op)}: it was told that {why}", [op])
 
 
-def _held_twice(lock: Lock, first: Operation, op: Operation, releases: list[Operation]) -> Explanation:
+def _explain_held_twice(lock: Lock, first: Operation, op: Operation, releases: list[Operation]) -> Explanation:
     if first.process == op.process:
-        message = f"{_who(op)} acquired {lock.name} at {lock.at(first)}, and again at {lock.at(op)} without having released it"
+        message = f"{_describe_process(op)} acquired {lock.name} at {lock.at(first)}, and again at {lock.at(op)} without having released it"
         return Explanation(f"{message}; a {lock.model.name} is not re-entrant", [first, op, *dict.fromkeys(releases)])
-    message = f"{_who(first)} acquired {lock.name} at {lock.at(first)} and still held it when {_who(op)} acquired it at {lock.at(op)}"
+    message = f"{_describe_process(first)} acquired {lock.name} at {lock.at(first)} and still held it when {_describe_process(op)} acquired it at {lock.at(op)}"
     later = releases[0] if releases and releases[0].process == first.process else None
-    given_back = f"; {_who(first)} released it at {lock.at(later)}" if later is not None else f"; {_who(first)} had not released it"
-    return Explanation(message + given_back, [first, op, *dict.fromkeys(releases)], TWICE)
+    given_back = f"; {_describe_process(first)} released it at {lock.at(later)}" if later is not None else f"; {_describe_process(first)} had not released it"
+    return Explanation(message + given_back, [first, op, *dict.fromkeys(releases)], HELD_TWICE)
 
 
-def _tokens(lock: Lock, op: Operation) -> Explanation | None:
+def _explain_tokens(lock: Lock, op: Operation) -> Explanation | None:
     """Explain an acquire whose fencing token is a duplicate, or lower than an earlier one."""
     tokens = {other: lock.model.result_of(other) for other in lock.list_granted(op.ret)}
     own_token = lock.model.result_of(op)
@@ -120,61 +120,61 @@ def _tokens(lock: Lock, op: Operation) -> Explanation | None:
     if first is None:
         return None
     rule = "no two may have the same" if above[first] == own_token else "a later one must be greater"
-    acquired = f"{_who(first)} acquired {lock.name} with token {above[first]} at {lock.at(first)}"
-    return Explanation(f"{acquired}, and {_who(op)} with token {own_token} at {lock.at(op)}: {rule}", [first, op])
+    acquired = f"{_describe_process(first)} acquired {lock.name} with token {above[first]} at {lock.at(first)}"
+    return Explanation(f"{acquired}, and {_describe_process(op)} with token {own_token} at {lock.at(op)}: {rule}", [first, op])
 
 
-def _lease(lock: Lock, op: Operation) -> Explanation | None:
+def _explain_lease(lock: Lock, op: Operation) -> Explanation | None:
     if op.f == "acquire" and not lock.may_acquire(op):
-        return _refused(lock, op, "somebody held it, and nobody had acquired it since it was released last")
-    if not _shows(op):
+        return _explain_refusal(lock, op, "somebody held it, and nobody had acquired it since it was released last")
+    if not _confirms_lease(op):
         return None
-    return _two_holders(lock, op) or (_numbers(lock, op) if op.f == "use" else None)
+    return _explain_two_holders(lock, op) or (_explain_lost_update(lock, op) if op.f == "use" else None)
 
 
-def _two_holders(lock: Lock, op: Operation) -> Explanation | None:
+def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
     """Explain that a process used a lease that it never acquired, had released, or had lost to another process."""
     action = "was told that it held it" if op.f == "holds" else "used what it protects"
-    own_acquires = _tries(lock, op)
+    own_acquires = _list_earlier_acquires(lock, op)
     if not own_acquires:
-        return Explanation(f"{_who(op)} {action.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
+        return Explanation(f"{_describe_process(op)} {action.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
     first = own_acquires[-1]
     if any(other.crashed for other in own_acquires):
         return None  # a crashed acquire may have taken effect at any later moment
-    acquired = f"{_who(first)} acquired {lock.name} at {lock.at(first)}"
+    acquired = f"{_describe_process(first)} acquired {lock.name} at {lock.at(first)}"
     own_ops = (other for other in lock.operations if other.process == op.process and first.call < other.call and other.ret < op.call)
     if (released := next((other for other in own_ops if other.f == "release"), None)) is not None:
         return Explanation(
             f"{acquired}, released it at {lock.at(released)}, and {action} at {lock.at(op)} all the same", [first, released, op]
         )
-    for second in lock.list_granted(op.call)[:LATEST]:
+    for second in lock.list_granted(op.call)[:MAX_ACQUIRES_EXAMINED]:
         if second.process == op.process or second.ret < first.call:
             continue
         if second.call > first.ret:
-            text = f"{acquired} and still held it when {_who(second)} acquired it at {lock.at(second)}"
+            text = f"{acquired} and still held it when {_describe_process(second)} acquired it at {lock.at(second)}"
             ends = [end for end in (lock.find_release(first), lock.find_release(second)) if end is not None]
-            return Explanation(f"{text}: it {action} at {lock.at(op)}", [first, second, op, *ends], TWICE)
-        confirmations = (other for other in lock.operations if _shows(other) and other.process == second.process and other.ret < op.ret)
+            return Explanation(f"{text}: it {action} at {lock.at(op)}", [first, second, op, *ends], HELD_TWICE)
+        confirmations = (other for other in lock.operations if _confirms_lease(other) and other.process == second.process and other.ret < op.ret)
         confirmation = next((other for other in confirmations if other.call > max(first.ret, second.ret)), None)
-        others = _tries(lock, confirmation) if confirmation is not None else []
+        others = _list_earlier_acquires(lock, confirmation) if confirmation is not None else []
         if confirmation is not None and others[-1:] == [second] and not any(other.crashed for other in others):
-            text = f"{acquired}, and {_who(second)} at {lock.at(second)}; then both held it at once"
+            text = f"{acquired}, and {_describe_process(second)} at {lock.at(second)}; then both held it at once"
             both = f"{text}: the one {action} at {lock.at(op)}, the other at {lock.at(confirmation)}"
-            return Explanation(both, [first, second, confirmation, op], TWICE)
+            return Explanation(both, [first, second, confirmation, op], HELD_TWICE)
     return None
 
 
-def _shows(op: Operation) -> bool:
+def _confirms_lease(op: Operation) -> bool:
     """Return whether the operation shows that its process held the lease."""
-    return op.f in ("holds", "use") and not op.crashed and op.result != NO
+    return op.f in ("holds", "use") and not op.crashed and op.result != REFUSED
 
 
-def _tries(lock: Lock, op: Operation) -> list[Operation]:
+def _list_earlier_acquires(lock: Lock, op: Operation) -> list[Operation]:
     """Return the earlier acquires by the same process that were not refused."""
     return [other for other in lock.operations if other.process == op.process and other.call < op.call and lock.may_acquire(other)]
 
 
-def _numbers(lock: Lock, op: Operation) -> Explanation | None:
+def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
     """Explain a lost update: the counter that the lease protects returned a number twice, or one that is too low."""
     used = [other for other in lock.operations if other.f == "use" and other.ret < op.ret and isinstance(other.result, int)]
     above = [other for other in used if other.result == op.result or (other.result > op.result and other.ret < op.call)]
@@ -182,50 +182,50 @@ def _numbers(lock: Lock, op: Operation) -> Explanation | None:
     if other is None:
         return None
     same = other.result == op.result
-    acquires = [own_acquires[-1] for own_acquires in (_tries(lock, other), _tries(lock, op)) if own_acquires]
+    acquires = [own_acquires[-1] for own_acquires in (_list_earlier_acquires(lock, other), _list_earlier_acquires(lock, op)) if own_acquires]
     if same and other.process != op.process and len(acquires) == 2:
         (one, first_use), (two, later) = sorted(zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call)
         end = lock.find_release(one)
         kept = end is None or end.call > two.ret
-        got = f"and had not released it when {_who(two)} got it" if kept else f"and {_who(two)}"
-        acquired = f"{_who(one)} acquired {lock.name} at {lock.at(one)}, {got} at {lock.at(two)}"
+        got = f"and had not released it when {_describe_process(two)} got it" if kept else f"and {_describe_process(two)}"
+        acquired = f"{_describe_process(one)} acquired {lock.name} at {lock.at(one)}, {got} at {lock.at(two)}"
         when = " and ".join(lock.at(each) for each in sorted((first_use, later), key=lambda each: each.ret))
         both = f"both raised the number that it protects to {op.result}, at {when}"
         ends = [end for end in (end, lock.find_release(two)) if end is not None]
-        return Explanation(f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], OVERWRITTEN if kept else LOST)
-    gave = f"what {lock.name} protects gave {_who(other)} number {other.result} at {lock.at(other)}"
+        return Explanation(f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], HELD_TWICE_LOST if kept else LOST_CHANGE)
+    gave = f"what {lock.name} protects gave {_describe_process(other)} number {other.result} at {lock.at(other)}"
     again = "the same number" if same else f"later number {op.result}"
-    return Explanation(f"{gave}, and {_who(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST)
+    return Explanation(f"{gave}, and {_describe_process(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST_CHANGE)
 
 
-def _semaphore(lock: Lock, op: Operation) -> Explanation | None:
-    if op.f in ("acquire", "decr") and not lock.may_acquire(op) and _many(op) <= lock.model.initial:
-        return _refused(lock, op, f"there were not enough permits, and {_many(op)} {'was' if _many(op) == 1 else 'were'} there")
+def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:
+    if op.f in ("acquire", "decr") and not lock.may_acquire(op) and _count_permits(op) <= lock.model.initial:
+        return _explain_refusal(lock, op, f"there were not enough permits, and {_count_permits(op)} {'was' if _count_permits(op) == 1 else 'were'} there")
     if not lock.may_acquire(op):
         return None
     outstanding = sorted(lock.list_granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
     for release in (other for other in lock.operations if other.f in ("release", "incr") and other.call < op.ret):
-        alike = [other for other in outstanding if _many(other) == _many(release) and other.call < release.ret]
+        alike = [other for other in outstanding if _count_permits(other) == _count_permits(release) and other.call < release.ret]
         if not alike:
             return None  # only some of the permits were released, or more than were acquired
         outstanding.remove(next((other for other in alike if other.process == release.process), alike[0]))
-    count = sum(map(_many, outstanding))
+    count = sum(map(_count_permits, outstanding))
     if count <= lock.model.initial:
         return None
-    holders = [f"{_who(other)} {f'{_many(other)} ' if _many(other) > 1 else ''}at {lock.at(other)}" for other in outstanding]
-    more = f", and {len(outstanding) - SHOWN} more" if len(outstanding) > SHOWN else ""
+    holders = [f"{_describe_process(other)} {f'{_count_permits(other)} ' if _count_permits(other) > 1 else ''}at {lock.at(other)}" for other in outstanding]
+    more = f", and {len(outstanding) - MAX_ACQUIRES_IN_MESSAGE} more" if len(outstanding) > MAX_ACQUIRES_IN_MESSAGE else ""
     capacity = f"{lock.model.initial} permit{'' if lock.model.initial == 1 else 's'}"
     return Explanation(
-        f"{lock.name} has {capacity}, and {count} were out at once: acquired by {', '.join(holders[:SHOWN])}{more}", outstanding
+        f"{lock.name} has {capacity}, and {count} were out at once: acquired by {', '.join(holders[:MAX_ACQUIRES_IN_MESSAGE])}{more}", outstanding
     )
 
 
-def _many(op: Operation) -> int:
+def _count_permits(op: Operation) -> int:
     return 1 if op.f in ("decr", "incr") or op.argument is None else int(op.argument)
 
 
-def _who(op: Operation) -> str:
+def _describe_process(op: Operation) -> str:
     return f"process {op.process}" + (f" on {op.node}" if op.node else "")
 
 
-TELLING: dict[type[Model], Callable[[Lock, Operation], Explanation | None]] = {Mutex: _mutex, Lease: _lease, Semaphore: _semaphore}
+EXPLAINERS: dict[type[Model], Callable[[Lock, Operation], Explanation | None]] = {Mutex: _explain_mutex, Lease: _explain_lease, Semaphore: _explain_semaphore}

@@ -12,12 +12,12 @@ from collections.abc import Callable, Hashable
 from typing import Any
 
 from splitbrain.checkers.linearizable.operations import freeze, thaw
-from splitbrain.checkers.objects.model import Act, Model, act_of
+from splitbrain.checkers.objects.model import Act, Model, make_act
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
 
 
-class Machine:
+class MemoizedModel:
     """A model with numbered states and acts, and a cache of its steps.
 
     states    number -> state
@@ -39,17 +39,17 @@ class Machine:
         self._act_ids: dict[Act, int] = {}
         self._commuting: dict[tuple[int, int], bool] = {}
         self._helping: dict[tuple[int, int, int], bool] = {}
-        self._state_key: Callable[[Any], Hashable] = (lambda state: state) if model.typed else stamp
+        self._state_key: Callable[[Any], Hashable] = (lambda state: state) if model.typed else make_state_key
 
     def intern_act(self, op: Operation) -> int:
         """Return the number of an operation's act. Equal acts have equal numbers."""
-        act = act_of(op, self.model)
+        act = make_act(op, self.model)
         number = self._act_ids.get(act)
         if number is None:
             number = self._act_ids[act] = len(self.acts)
             self.acts.append(act)
             self.examples.append(op)
-            self.views.append(act if self.model.typed else plain(act))
+            self.views.append(act if self.model.typed else thaw_act(act))
             self.model.admit(self.views[-1], f"op {op.done if op.done >= 0 else op.index}")
             self.is_read.append(bool(self._call_model(number, "reads", self.model.reads, self.views[-1])))
         return number
@@ -128,28 +128,28 @@ class Machine:
         return UsageError(f"the model {model}{at}: {what}", way_out="correct the model; docs/checkers.md shows one")
 
 
-def plain(act: Act) -> Act:
+def thaw_act(act: Act) -> Act:
     """Return the act with plain JSON values, for a user's model."""
     result = act.result if act.result is UNKNOWN else thaw(act.result)
-    return act._replace(argument=thaw(act.argument), result=result, ext=thaw(act.ext), compare=_comparable)
+    return act._replace(argument=thaw(act.argument), result=result, ext=thaw(act.ext), compare=_make_comparable)
 
 
-def _comparable(value: Any) -> Any:
+def _make_comparable(value: Any) -> Any:
     """Return a form of a JSON value that compares by type and value. A tuple counts as a list."""
     if isinstance(value, list | tuple):
-        return ("[", *map(_comparable, value))
+        return ("[", *map(_make_comparable, value))
     return freeze(value)
 
 
-def stamp(state: Any) -> Hashable:
+def make_state_key(state: Any) -> Hashable:
     """Return a hashable key for a state, different for values of different types. Raise TypeError if there is none."""
     if isinstance(state, bool | float | int):
         return type(state).__name__, state
     if isinstance(state, list | tuple):
-        return type(state).__name__, tuple(map(stamp, state))
+        return type(state).__name__, tuple(map(make_state_key, state))
     if isinstance(state, dict):
-        return "dict", frozenset((stamp(key), stamp(value)) for key, value in state.items())
+        return "dict", frozenset((make_state_key(key), make_state_key(value)) for key, value in state.items())
     if isinstance(state, set | frozenset):
-        return "set", frozenset(map(stamp, state))
+        return "set", frozenset(map(make_state_key, state))
     hash(state)
     return type(state).__name__, state

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 
 class Act(NamedTuple):
@@ -148,7 +148,7 @@ class AnyPart:
 ANY_PART = AnyPart()
 
 
-def whole_number(value: Any, where: str, what: str) -> None:
+def require_integer(value: Any, where: str, what: str) -> None:
     """Raise HistoryError unless the value is an integer."""
     if not isinstance(value, int):  # a frozen bool is a tuple
         raise HistoryError(
@@ -156,7 +156,7 @@ def whole_number(value: Any, where: str, what: str) -> None:
         )
 
 
-def act_of(op: Operation, model: Model) -> Act:
+def make_act(op: Operation, model: Model) -> Act:
     """Convert an operation to an act, without the fields that the model ignores, so that equivalent acts compare equal."""
     result = UNKNOWN if op.result is UNKNOWN or op.f in model.silent or op.failed else model.result_of(op)
     act = Act(op.f, op.argument, result, op.process if model.by_process else None, op.failed, op.ext if model.by_ext else None)

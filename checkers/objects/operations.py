@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import INFINITY, LATER, freeze, show, split_key
-from splitbrain.harness.errors import HistoryError
+from splitbrain.checkers.linearizable.operations import INFINITY, AFTER_WINDOW, freeze, show, split_key
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import keyed_by_tuples, refuse_missing_keys
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, OK
+from splitbrain.harness.history.keys import is_keyed_by_tuples, check_all_have_keys
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, OK
 
 
 class Unknown:
@@ -45,12 +45,12 @@ class Operation(NamedTuple):
     @property
     def crashed(self) -> bool:
         """Whether it may not have taken effect within the part of the history that is checked."""
-        return self.ret >= LATER
+        return self.ret >= AFTER_WINDOW
 
     def text(self) -> str:
         """Return a description such as `process 3: enqueue 7 (#12-#15)` or `process 4: dequeue -> null (#13-#16)`."""
         where = f"#{self.index}" + (f"-#{self.done}" if self.done >= 0 else "")
-        if self.ret == LATER:
+        if self.ret == AFTER_WINDOW:
             where += ", still open then"
         elif self.crashed:
             where += ", outcome unknown"
@@ -70,27 +70,27 @@ class Vocabulary(NamedTuple):
     refusals: Set[str]
 
 
-@remembered
-def by_key(history: History, words: Vocabulary, keyed: str = "auto", failed_cas: str = "nothing") -> dict[Any, list[Operation]]:
+@cached_parser
+def operations_by_key(history: History, words: Vocabulary, keyed: str = "auto", failed_cas: str = "nothing") -> dict[Any, list[Operation]]:
     """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
     Failed operations had no effect and are dropped, unless their function is in `refusals` and `failed_cas` is "observes".
     Raises HistoryError for an operation that the model does not know, or that completes with another key.
     """
     queries = words.asks | {other for other, name in words.names.items() if name in words.asks}
-    tuples = keyed == "tuple" or (keyed == "auto" and keyed_by_tuples(history.ops, queries))
+    tuples = keyed == "tuple" or (keyed == "auto" and is_keyed_by_tuples(history.ops, queries))
     refusals = words.refusals if failed_cas == "observes" else frozenset()
     keys: dict[Any, list[Operation]] = {}
     for call in history.calls():
-        found = _operation(call, words, tuples, refusals)
+        found = _parse_operation(call, words, tuples, refusals)
         if found is not None:
             keys.setdefault(found[0], []).append(found[1])
     if not tuples:
-        refuse_missing_keys(history, keys)
+        check_all_have_keys(history, keys)
     return keys
 
 
-def _operation(call: Call, words: Vocabulary, tuples: bool, refusals: Set[str]) -> tuple[Any, Operation] | None:
+def _parse_operation(call: Call, words: Vocabulary, tuples: bool, refusals: Set[str]) -> tuple[Any, Operation] | None:
     op, done = call.invoke, call.completion
     f = words.names.get(op.f, op.f)
     if words.fs and f not in words.fs:

@@ -34,18 +34,18 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.objects.machine import Machine
+from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.checkers.objects.supply import Supply
+from splitbrain.checkers.objects.supply import CrashedSupply
 
-BUDGET = 2_000_000
-FIRST = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
-MANY = 17  # configurations remembered per return, as possible starts of a window
-NARROW = 60_000  # budget of a beam search, per unit of its width
-BEAMS = (2, 12)  # counts of used crashed ops that a beam search keeps per state and mask
-QUICK = 200_000  # budget of the pass with unlimited crashed ops
-STATES = 3_000  # states that this pass may reach; there could be infinitely many
+DEFAULT_BUDGET = 2_000_000
+FIRST_PASS_BUDGET = 60_000  # with crashed ops, the complete search gives way to the cheaper passes after this many configurations
+MAX_SNAPSHOT_CONFIGS = 17  # configurations remembered per return, as possible starts of a window
+BEAM_BUDGET = 60_000  # budget of a beam search, per unit of its width
+BEAM_WIDTHS = (2, 12)  # counts of used crashed ops that a beam search keeps per state and mask
+UNLIMITED_PASS_BUDGET = 200_000  # budget of the pass with unlimited crashed ops
+UNLIMITED_PASS_MAX_STATES = 3_000  # states that this pass may reach; there could be infinitely many
 Config = tuple[int, int, int]  # state, mask of pending ops that have taken effect, crashed ops used
 Event = tuple[int, bool, int]  # position, is a return, completed op (or -1 - kind of crashed op)
 
@@ -68,7 +68,7 @@ class OutOfBudget(Exception):
     """The search needs more configurations than its budget allows."""
 
 
-class Effort:
+class Budget:
     """The remaining budget of a search. Expanding a configuration costs one."""
 
     def __init__(self, budget: int) -> None:
@@ -91,7 +91,7 @@ class Start(NamedTuple):
 def search_model(
     operations: Sequence[Operation],
     model: Model,
-    budget: int | Effort = BUDGET,
+    budget: int | Budget = DEFAULT_BUDGET,
     starts: Sequence[Start] | None = None,
     begin: int = -1,
     *,
@@ -107,18 +107,18 @@ def search_model(
     Raises OutOfBudget; or HistoryError or UsageError, naming the operation, if its values do not fit the model or the model fails.
     The worst-case cost is operations × states × 2^pending × incomparable counts of crashed operations.
     """
-    effort = budget if isinstance(budget, Effort) else Effort(budget)
+    effort = budget if isinstance(budget, Budget) else Budget(budget)
     if model.own_search is not None and starts is None and not exact:
         stuck: Stuck | None = model.own_search(operations, effort)
         return stuck
-    task = _Task(operations, Machine(model))
+    task = _Task(operations, MemoizedModel(model))
     if starts is None:
         starts = [Start(model.initial)]
     crashed = sum(at < 0 for _, _, at in task.events)
 
-    def run_pass(supply: Supply, max_configs: int) -> Stuck | None:
+    def run_pass(supply: CrashedSupply, max_configs: int) -> Stuck | None:
         """Run one pass with at most `max_configs` of the budget, and refund what it does not use."""
-        pass_budget = Effort(min(max_configs, effort.left))
+        pass_budget = Budget(min(max_configs, effort.left))
         effort.left -= pass_budget.left
         try:
             return _Search(task, supply, pass_budget).run(starts, begin)
@@ -127,30 +127,30 @@ def search_model(
 
     if crashed and not exact:
         with suppress(OutOfBudget):
-            return run_pass(Supply(len(task.kinds), crashed), FIRST)
-        for beam in BEAMS:
+            return run_pass(CrashedSupply(len(task.kinds), crashed), FIRST_PASS_BUDGET)
+        for beam in BEAM_WIDTHS:
             with suppress(OutOfBudget):
-                narrow = Supply(len(task.kinds), crashed, beam=beam)
-                stuck = run_pass(narrow, NARROW * beam)
+                narrow = CrashedSupply(len(task.kinds), crashed, beam=beam)
+                stuck = run_pass(narrow, BEAM_BUDGET * beam)
                 # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
                 if stuck is None or not narrow.truncated:
                     return stuck
-            if beam == BEAMS[0]:
+            if beam == BEAM_WIDTHS[0]:
                 with suppress(OutOfBudget):
-                    stuck = run_pass(Supply(len(task.kinds), crashed, boundless=True), QUICK)
+                    stuck = run_pass(CrashedSupply(len(task.kinds), crashed, boundless=True), UNLIMITED_PASS_BUDGET)
                     if stuck is not None:
                         return stuck
-    return run_pass(Supply(len(task.kinds), crashed), effort.left)
+    return run_pass(CrashedSupply(len(task.kinds), crashed), effort.left)
 
 
-def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, until: int, most: int) -> list[tuple[int, list[Start]]]:
+def find_starts(operations: Sequence[Operation], model: Model, effort: Budget, until: int, most: int) -> list[tuple[int, list[Start]]]:
     """Return (position, configurations right after it) for each of the last `most` returns up to position `until`.
 
     If the operations have no order, the list ends where the search gets stuck. Raises OutOfBudget.
     """
-    task = _Task(operations, Machine(model))
+    task = _Task(operations, MemoizedModel(model))
     crashed = sum(at < 0 for _, _, at in task.events)
-    search = _Search(task, Supply(len(task.kinds), crashed), effort)
+    search = _Search(task, CrashedSupply(len(task.kinds), crashed), effort)
     search.snapshots, search.until = deque(maxlen=most), until
     search.run([Start(model.initial)], -1)
     return list(search.snapshots)
@@ -159,7 +159,7 @@ def starts_at(operations: Sequence[Operation], model: Model, effort: Effort, unt
 class _Task:
     """The input of a search: the completed operations with their acts, the kinds of crashed operations, and the events in order."""
 
-    def __init__(self, operations: Sequence[Operation], machine: Machine) -> None:
+    def __init__(self, operations: Sequence[Operation], machine: MemoizedModel) -> None:
         self.machine = machine
         self.completed: list[Operation] = []
         self.act: list[int] = []
@@ -168,7 +168,7 @@ class _Task:
         self.events: list[Event] = []
         acts = [machine.intern_act(op) for op in operations]
         crashed = {at for at, op in enumerate(operations) if op.crashed and not machine.is_read[acts[at]]}
-        crashed = _needed(crashed, operations, acts, machine)
+        crashed = _drop_needless(crashed, operations, acts, machine)
         kind_of: dict[int, int] = {}
         for at, op in enumerate(operations):
             if at in crashed:
@@ -185,7 +185,7 @@ class _Task:
         self.has_known_results = any(op.result is not UNKNOWN for op in self.examples)  # only in a window: ops that return after it
 
 
-def _needed(crashed: set[int], operations: Sequence[Operation], acts: Sequence[int], machine: Machine) -> set[int]:
+def _drop_needless(crashed: set[int], operations: Sequence[Operation], acts: Sequence[int], machine: MemoizedModel) -> set[int]:
     """Return the crashed operations without the needless ones. Dropping one can make others needless, so this repeats until none is."""
     model = machine.model
     while True:
@@ -215,7 +215,7 @@ class _Search:
     If `snapshots` is set, it collects the frontier after each return up to position `until`.
     """
 
-    def __init__(self, task: _Task, supply: Supply, effort: Effort) -> None:
+    def __init__(self, task: _Task, supply: CrashedSupply, effort: Budget) -> None:
         self.task, self.supply, self.effort = task, supply, effort
         self.machine = task.machine
         self.open: dict[int, int] = {}  # bit -> index of the operation in `task.completed`
@@ -250,7 +250,7 @@ class _Search:
             if self.snapshots is not None and now <= self.until:
                 # The counts of used crashed ops are forgotten, which only allows more from this start.
                 distinct = dict.fromkeys((state, mask) for state, mask, _ in self.frontier)
-                self.snapshots.append((now, [self._start(state, mask) for state, mask in [*distinct][:MANY]]))
+                self.snapshots.append((now, [self._start(state, mask) for state, mask in [*distinct][:MAX_SNAPSHOT_CONFIGS]]))
         return None
 
     def _call(self, at: int) -> None:
@@ -353,7 +353,7 @@ class _Round:
             if used not in reached[state, mask]:
                 continue  # it has been subsumed since
             effort.spend()
-            if boundless and len(steps) > STATES:
+            if boundless and len(steps) > UNLIMITED_PASS_MAX_STATES:
                 raise OutOfBudget
             row = steps[state]
             for other, act, first in self.changing:

@@ -9,7 +9,7 @@ from __future__ import annotations
 Table = dict[tuple[int, int], list[int]]
 
 
-class Supply:
+class CrashedSupply:
     """The crashed operations available to a search, and the layout of the integer that counts their use.
 
     That integer has a field of `width` bits per kind. The top bit of each field is a guard, so that one subtraction compares all fields.

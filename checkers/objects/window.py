@@ -16,17 +16,17 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.linearizable.operations import LATER
-from splitbrain.checkers.objects.machine import Machine
+from splitbrain.checkers.linearizable.operations import AFTER_WINDOW
+from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
-from splitbrain.checkers.objects.search import Effort, OutOfBudget, Start, Stuck, search_model, starts_at
+from splitbrain.checkers.objects.search import Budget, OutOfBudget, Start, Stuck, search_model, find_starts
 
-TRIES = 300
-EFFORT = 60_000  # for all searches together
-MOMENTS = 200  # the window may begin after one of this many last returns
-STATES = 8  # more would not help a reader
-SMALL = 4  # a window of up to this many ops is not shrunk further
+MAX_SEARCHES = 300
+MAX_CONFIGS = 60_000  # for all searches together
+MAX_START_CANDIDATES = 200  # the window may begin after one of this many last returns
+MAX_STARTS = 8  # more would not help a reader
+SMALL_WINDOW_OPS = 4  # a window of up to this many ops is not shrunk further
 
 
 class Window(NamedTuple):
@@ -43,32 +43,32 @@ class Window(NamedTuple):
     stuck: Stuck
 
 
-def smallest(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Window:
+def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model) -> Window:
     """Return a small window of one object's operations. `stuck` is where the search of all of them got stuck.
 
     The cost is bounded by MAX_CONFIGS.
     """
     end = stuck.op.ret
-    part = [op if op.ret <= end else op._replace(ret=LATER) for op in operations if op.call < end]
-    shrinker = _Shrinking(part, stuck, model)
-    if len(shrinker.kept) > SMALL:
+    part = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
+    shrinker = _Shrinker(part, stuck, model)
+    if len(shrinker.kept) > SMALL_WINDOW_OPS:
         shrinker.leave_out_parts()
         shrinker.leave_out_reads()
-    if len(shrinker.kept) > SMALL:
+    if len(shrinker.kept) > SMALL_WINDOW_OPS:
         shrinker.begin_later()
         shrinker.leave_out_reads()
     return Window(shrinker.kept, shrinker.starts, shrinker.begin, shrinker.parts, shrinker.find_stuck())
 
 
-class _Shrinking:
+class _Shrinker:
     """Shrinks a window step by step. Invariant: the operations in `kept` have no order from any of the `starts`."""
 
     def __init__(self, operations: list[Operation], stuck: Stuck, model: Model) -> None:
         self.kept, self.stuck, self.model = operations, stuck, model
         self.starts, self.begin = [Start(model.initial)], -1
         self.parts: list[str] | None = None
-        self.effort, self.tries = Effort(EFFORT), TRIES
-        machine = Machine(model)
+        self.effort, self.tries = Budget(MAX_CONFIGS), MAX_SEARCHES
+        machine = MemoizedModel(model)
         acts = {op.call: machine.intern_act(op) for op in operations}
         self.is_read = {call: machine.is_read[act] for call, act in acts.items()}
         self.part = {call: model.part(machine.views[act]) for call, act in acts.items()}
@@ -79,7 +79,7 @@ class _Shrinking:
         if not self.tries or self.effort.left < len(operations):
             return False
         self.tries -= 1
-        budget = Effort(min(cost, self.effort.left))
+        budget = Budget(min(cost, self.effort.left))
         before = budget.left
         try:
             return search_model(operations, self.model, budget, starts, begin) is not None
@@ -139,9 +139,9 @@ class _Shrinking:
 
     def begin_later(self) -> None:
         """Try to start the window at a later return, after which few configurations were possible."""
-        budget = Effort(min(20 * len(self.kept) + 500, self.effort.left))
+        budget = Budget(min(20 * len(self.kept) + 500, self.effort.left))
         try:
-            moments = starts_at(self.kept, self.model, budget, self.stuck.op.call, MOMENTS)
+            moments = find_starts(self.kept, self.model, budget, self.stuck.op.call, MAX_START_CANDIDATES)
         except OutOfBudget:
             return
         back = 1
@@ -149,7 +149,7 @@ class _Shrinking:
             now, starts = moments[-back]
             back += 1 + back // 3
             after = [op for op in self.kept if op.ret > now]
-            if len(starts) <= STATES and len(after) < len(self.kept) and self.fails(after, starts, now):
+            if len(starts) <= MAX_STARTS and len(after) < len(self.kept) and self.fails(after, starts, now):
                 self.kept, self.starts, self.begin = after, starts, now
                 return
 
@@ -157,7 +157,7 @@ class _Shrinking:
         """Return where the window gets stuck, with exact states if they are cheap to compute."""
         for exact in (True, False):
             try:
-                stuck = search_model(self.kept, self.model, EFFORT, self.starts, self.begin, exact=exact)
+                stuck = search_model(self.kept, self.model, MAX_CONFIGS, self.starts, self.begin, exact=exact)
             except OutOfBudget:
                 continue
             assert stuck is not None, "the window of a history that has no linearization has none"

@@ -19,9 +19,9 @@ nothing was read.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"orders": Model("linearizable", [CheckerSpec("orders")])}
 MEANS = {
@@ -38,4 +38,4 @@ THINGS = {
     "texts": ("order", "orders", "the latest acknowledged text"),
 }
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -7,15 +7,15 @@ from itertools import islice
 from math import ceil
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.acts import Act, acts
+from splitbrain.checkers.acts import Act, list_acts
 from splitbrain.checkers.invariant import Invariant
-from splitbrain.checkers.transactions.txns import ident, show
-from splitbrain.harness.checker import CheckContext, Otherwise
+from splitbrain.checkers.transactions.txns import to_hashable, format_value
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL
-from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 
-SLEW = 0.01  # a fraction of `lasts`; a virtual machine's wall clock was seen to drift 0.5 % from its monotonic clock
+CLOCK_DRIFT = 0.01  # a fraction of `lasts`; a virtual machine's wall clock was seen to drift 0.5 % from its monotonic clock
 OVERSOLD, DOUBLE, LATE, STALE = "oversold", "double-order", "late-order", "stale-read"
 LOST, LOST_CHANGE, PHANTOM, PHANTOM_CHANGE = "lost-write", "lost-change", "phantom-order", "phantom-change"
 Order = tuple[str, str]  # offer, order
@@ -45,12 +45,12 @@ class Orders(Invariant):
     def broken(self, acts: Sequence[Act], context: CheckContext) -> Iterator[Anomaly]:
         """Yield the violations of each rule in turn."""
         shop = Shop.from_ops(acts, context)
-        yield from oversold(shop)
-        yield from doubled(shop)
-        yield from late(shop, self.grace)
-        yield from missing(shop)
-        yield from phantoms(shop)
-        yield from phantom_changes(shop)
+        yield from find_oversold(shop)
+        yield from find_double_orders(shop)
+        yield from find_late_orders(shop, self.grace)
+        yield from find_missing(shop)
+        yield from find_phantom_orders(shop)
+        yield from find_phantom_changes(shop)
 
     def unseen(self, acts: Sequence[Act]) -> str:
         """Return why nothing can be concluded if no order or no read succeeded, else ""."""
@@ -59,7 +59,7 @@ class Orders(Invariant):
 
     def at_end(self, acts: Sequence[Act], context: CheckContext) -> list[AtEnd]:
         """Count the acknowledged offers, orders and latest texts that the final reads miss."""
-        return standing(Shop.from_ops(acts, context), context.nodes) if context.phases else []
+        return summarize_final_reads(Shop.from_ops(acts, context), context.nodes) if context.phases else []
 
     def facts(self, acts: Sequence[Act]) -> dict[str, Any]:
         """Return the number of successful ops of each kind."""
@@ -90,7 +90,7 @@ class Shop(NamedTuple):
     def from_ops(cls, acts: Sequence[Act], context: CheckContext) -> Shop:
         """Build the index from the ops."""
         reads = [act for act in acts if act.f == "read" and act.ok]
-        shop = cls({act.asked["offer"]: act for act in acts if act.f == "offer"}, {}, {}, reads, _final(reads, context), {}, {})
+        shop = cls({act.asked["offer"]: act for act in acts if act.f == "offer"}, {}, {}, reads, _find_final_reads(reads, context), {}, {})
         for act in acts:
             if act.f in ("order", "change"):
                 which = act.asked["offer"], act.asked["order"]
@@ -101,11 +101,11 @@ class Shop(NamedTuple):
             for offer, found in read.given["orders"].items():
                 for order, entry in (found or {}).items():
                     shop.units.setdefault((offer, order), {}).setdefault(entry["unit"], read)
-                    shop.shown.setdefault((offer, order), {}).setdefault(ident(entry["text"]), read)
+                    shop.shown.setdefault((offer, order), {}).setdefault(to_hashable(entry["text"]), read)
         return shop
 
 
-def _final(reads: Sequence[Act], context: CheckContext) -> frozenset[int]:
+def _find_final_reads(reads: Sequence[Act], context: CheckContext) -> frozenset[int]:
     """Return the invocation index of each node's last read of each offer. In a run with phases, only the final phase counts."""
     start = next((phase.start for phase in context.phases if phase.name == "final"), None)
     if context.phases:
@@ -114,7 +114,7 @@ def _final(reads: Sequence[Act], context: CheckContext) -> frozenset[int]:
     return frozenset(last.values())
 
 
-def oversold(shop: Shop) -> Iterator[Anomaly]:
+def find_oversold(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each unit that two orders have, or that the offer never had."""
     holders: dict[tuple[str, int], dict[str, Act]] = {}
     for (offer, order), units in shop.units.items():
@@ -138,7 +138,7 @@ def oversold(shop: Shop) -> Iterator[Anomaly]:
             )
 
 
-def doubled(shop: Shop) -> Iterator[Anomaly]:
+def find_double_orders(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each order for which two responses name different units."""
     for (offer, order), units in shop.units.items():
         if len(units) > 1:
@@ -147,14 +147,14 @@ def doubled(shop: Shop) -> Iterator[Anomaly]:
             yield Anomaly(DOUBLE, f"order {order} of {offer} has {message}", [op for _, act in two for op in act.ops], "double", offer)
 
 
-def late(shop: Shop, grace: float) -> Iterator[Anomaly]:
+def find_late_orders(shop: Shop, grace: float) -> Iterator[Anomaly]:
     """Yield an anomaly for each existing order that was first requested after its offer had certainly ended."""
     for which, asked in shop.orders.items():
         (offer, order), opened = which, shop.offers.get(which[0])
         if opened is None or not opened.ok or which not in shop.units:
             continue
         act = next((act for act in asked if act.outcome != FAIL), asked[0])
-        deadline = opened.ended + round((opened.asked["lasts"] * (1 + SLEW) + grace) * 1e9)
+        deadline = opened.ended + round((opened.asked["lasts"] * (1 + CLOCK_DRIFT) + grace) * 1e9)
         if act.began > deadline:
             after = (act.began - deadline) / 1e9 + grace
             message = (
@@ -166,7 +166,7 @@ def late(shop: Shop, grace: float) -> Iterator[Anomaly]:
             )
 
 
-def missing(shop: Shop) -> Iterator[Anomaly]:
+def find_missing(shop: Shop) -> Iterator[Anomaly]:
     """Yield one anomaly per acknowledged offer, order or text that a later read misses: lost if a final read misses it, else stale."""
     by_offer: dict[str, list[tuple[str, Act]]] = {}
     for (offer, order), asked in shop.orders.items():
@@ -176,8 +176,8 @@ def missing(shop: Shop) -> Iterator[Anomaly]:
     for read in shop.reads:
         for offer in read.asked["offers"]:
             found = read.given["orders"].get(offer)
-            wrong = [((offer, ""), _no_offer(shop, read, offer))] if found is None else []
-            wrong += [((offer, order), _missing_in(shop, read, (offer, order), act, found or {})) for order, act in by_offer.get(offer, ())]
+            wrong = [((offer, ""), _check_missing_offer(shop, read, offer))] if found is None else []
+            wrong += [((offer, order), _check_missing_order(shop, read, (offer, order), act, found or {})) for order, act in by_offer.get(offer, ())]
             for what, anomaly in wrong:
                 if anomaly is None:
                     continue
@@ -187,7 +187,7 @@ def missing(shop: Shop) -> Iterator[Anomaly]:
     yield from reported.values()
 
 
-def _no_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
+def _check_missing_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
     """Return the anomaly for a read that lacks this offer, or None if the offer was not acknowledged before the read."""
     act = shop.offers.get(offer)
     if act is None or not act.ok or act.ret > read.call:
@@ -196,7 +196,7 @@ def _no_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
     return Anomaly(LOST if read.call in shop.final else STALE, message, act.ops + read.ops, "offer", offer)
 
 
-def _missing_in(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[str, Any]) -> Anomaly | None:
+def _check_missing_order(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[str, Any]) -> Anomaly | None:
     """Return an anomaly if this read misses the order that `act` acknowledged, or its latest text."""
     (offer, order), final = which, read.call in shop.final
     if act.ret > read.call:
@@ -216,7 +216,7 @@ def _missing_in(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[st
     return Anomaly(LOST_CHANGE if final else STALE, message, act.ops + newer[-1].ops + read.ops, "change", offer)
 
 
-def standing(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
+def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     """Compare what was acknowledged before the final reads with each node's last read. Offers that some node did not answer for are
     skipped.
     """
@@ -250,28 +250,28 @@ def standing(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     return [one for one in (offers, orders, texts) if one.acknowledged]
 
 
-def phantoms(shop: Shop) -> Iterator[Anomaly]:
+def find_phantom_orders(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each order that a read shows although it was never placed, or was always refused."""
     for (offer, order), texts in shop.shown.items():
         read, asked = next(iter(texts.values())), shop.orders.get((offer, order), [])
-        if not _accounted_for(asked, read):
+        if not _is_accounted_for(asked, read):
             refused = next((act for act in asked if act.outcome == FAIL), None)
             why = f"its customer was refused (#{refused.ret})" if refused is not None else "it was never placed"
             message = f"read #{read.call}{read.place} shows order {order} of {offer}, but {why}"
             yield Anomaly(PHANTOM, message, read.ops + [op for act in asked for op in act.ops], "order from nowhere", offer)
 
 
-def phantom_changes(shop: Shop) -> Iterator[Anomaly]:
+def find_phantom_changes(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each text that a read shows although no client wrote it, or only refused changes did."""
     for (offer, order), texts in shop.shown.items():
         for text, read in texts.items():
-            given = [act for act in shop.changes.get((offer, order), ()) if ident(act.asked["text"]) == text]
-            if text != ident(None) and not _accounted_for(given, read):
-                message = f"read #{read.call}{read.place} shows text {show(text)} of order {order} of {offer}, which was never written"
+            given = [act for act in shop.changes.get((offer, order), ()) if to_hashable(act.asked["text"]) == text]
+            if text != to_hashable(None) and not _is_accounted_for(given, read):
+                message = f"read #{read.call}{read.place} shows text {format_value(text)} of order {order} of {offer}, which was never written"
                 yield Anomaly(PHANTOM_CHANGE, message, read.ops + [op for act in given for op in act.ops], "text from nowhere", offer)
 
 
-def _accounted_for(asked: Sequence[Act], read: Act) -> bool:
+def _is_accounted_for(asked: Sequence[Act], read: Act) -> bool:
     """Return whether one of these ops may have caused what the read shows."""
     return any(act.outcome != FAIL and act.call < read.ret for act in asked)
 
@@ -281,7 +281,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
     If the rule depends on the absence of an op, all orders and changes of that offer are included.
     """
-    all_ops = acts(history)
+    all_ops = list_acts(history)
     absent = anomaly.type in (LATE, PHANTOM, PHANTOM_CHANGE)
     quoted = [
         act for act in all_ops if act.call in anomaly.ops or (absent and act.f in ("order", "change") and act.asked["offer"] == anomaly.key)

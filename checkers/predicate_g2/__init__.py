@@ -12,10 +12,10 @@ Source: Jepsen's adya G2 test; Adya, Weak Consistency, 1999.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"predicate-g2": Model("strict-serializable", [CheckerSpec("predicate-g2")], fits=lambda seen: seen.fs == {"insert"})}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -6,12 +6,12 @@ from collections.abc import Hashable, Sequence
 from functools import partial
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts, strange
-from splitbrain.checkers.findings import Findings, broken_by
-from splitbrain.checkers.transactions.txns import ident, plain, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
+from splitbrain.checkers.findings import Findings, find_models_ruled_out
+from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 G2 = "G2"
 
@@ -28,38 +28,38 @@ class PredicateG2:
         """
         findings = Findings(context.expected, [G2])
         keys: dict[Hashable, list[Act]] = {}
-        for act in acts(history):
-            keys.setdefault(key_of(act), []).append(act)
+        for act in list_acts(history):
+            keys.setdefault(insert_key(act), []).append(act)
         contested = done = 0
         for key, tries in keys.items():
             ok = [act for act in tries if act.ok]
             done += len(ok)
             contested += bool(ok) and len(tries) > 1
             if len(ok) > 1:
-                first, second, kind = _worst(ok, timed=not history.by_sessions)
-                findings.add(G2, models_of(kind), partial(_tell, key, first, second, kind, len(ok)))
+                first, second, kind = _choose_pair(ok, timed=not history.by_sessions)
+                findings.add(G2, violated_models(kind), partial(_explain, key, first, second, kind, len(ok)))
         unknown = "" if contested else "no key was contested: two inserts for one key, one of them with success, are needed"
         return findings.verdict({"keys": len(keys), "ok": done, "contested": contested}, unknown)
 
 
-def key_of(act: Act) -> Hashable:
+def insert_key(act: Act) -> Hashable:
     """Return the key of an insert. Raise HistoryError for any other op."""
     if act.f != "insert":
-        raise strange(act, f"{act.f!r} is not `insert`")
+        raise make_unsupported_op_error(act, f"{act.f!r} is not `insert`")
     value = act.asked
     if isinstance(value, dict) and "key" in value:
-        return ident(value["key"])
+        return to_hashable(value["key"])
     if isinstance(value, list) and len(value) == 2:
-        return ident(value[0])
-    raise strange(act, f"an insert of {str(value)[:60]!r} names no key; its value is [key, [a, b]]")
+        return to_hashable(value[0])
+    raise make_unsupported_op_error(act, f"an insert of {str(value)[:60]!r} names no key; its value is [key, [a, b]]")
 
 
-def models_of(kind: str) -> tuple[str, ...]:
+def violated_models(kind: str) -> tuple[str, ...]:
     """Return the weakest models that two ok inserts of one key rule out."""
-    return broken_by(G2) if kind == "concurrent" else broken_by(G2, f"G-single-{kind}")
+    return find_models_ruled_out(G2) if kind == "concurrent" else find_models_ruled_out(G2, f"G-single-{kind}")
 
 
-def _worst(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
+def _choose_pair(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
     """Return the two inserts that rule out the most, and how they are ordered. With `timed`, positions show real time."""
     by_call = sorted(ok, key=lambda act: act.call)
     of_process: dict[int | str, Act] = {}
@@ -72,7 +72,7 @@ def _worst(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
     return by_call[0], by_call[1], "concurrent"
 
 
-def _tell(key: Hashable, first: Act, second: Act, kind: str, times: int) -> Anomaly:
+def _explain(key: Hashable, first: Act, second: Act, kind: str, times: int) -> Anomaly:
     order = {
         "concurrent": "each must have read before the other wrote",
         "realtime": f"#{second.call} began after #{first.ret}, and still read a state without it",
@@ -80,11 +80,11 @@ def _tell(key: Hashable, first: Act, second: Act, kind: str, times: int) -> Anom
     }[kind]
     more = f" ({times} in all)" if times > 2 else ""
     message = (
-        f"{show(key)}: insert #{first.call} (process {first.process}) and insert #{second.call} (process {second.process}) both found the "
+        f"{format_value(key)}: insert #{first.call} (process {first.process}) and insert #{second.call} (process {second.process}) both found the "
         f"key free and both succeeded{more}: {order}"
     )
     ops = sorted(first.ops + second.ops)
-    return Anomaly(G2, message, ops, kind=kind, key=plain(key), witness={"inserts": [first.call, second.call]})
+    return Anomaly(G2, message, ops, kind=kind, key=to_json_value(key), witness={"inserts": [first.call, second.call]})
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -97,4 +97,4 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     ordered = pair[0].completion is not None and pair[0].completion.index < pair[1].invoke.index
     same = pair[0].invoke.process == pair[1].invoke.process
     proved = {"concurrent": True, "process": ordered and same, "realtime": ordered and not history.by_sessions}[anomaly.kind or ""]
-    return proved and all(ident(key) == ident(anomaly.key) for key in keys)
+    return proved and all(to_hashable(key) == to_hashable(anomaly.key) for key in keys)

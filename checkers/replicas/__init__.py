@@ -12,10 +12,10 @@ Source: Jepsen's final comparisons of replicas (the convergence checks for etcd 
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"replicas": Model("linearizable", [CheckerSpec("replicas")], own=frozenset({"dump"}), reads=frozenset({"dump"}))}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -6,19 +6,19 @@ from collections.abc import Hashable, Mapping, Sequence
 from functools import partial
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.acts import Act, acts, strange
-from splitbrain.checkers.findings import Findings, unordered
-from splitbrain.checkers.transactions.txns import Odd, ident, plain, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
+from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.transactions.txns import JsonValue, to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL
-from splitbrain.harness.verdict import Anomaly, Verdict
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.op import FAIL
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.util.formatting import format_count
 
 DIVERGENCE = "replica-divergence"
-ABSENT = Odd("absent", "absent")
-READS = frozenset({"read", "dump", "get", "watch", "poll", "scan"})
-EVERYTHING = object()
+ABSENT = JsonValue("absent", "absent")
+READ_OPS = frozenset({"read", "dump", "get", "watch", "poll", "scan"})
+ALL_KEYS = object()
 
 
 class Dump(NamedTuple):
@@ -38,26 +38,26 @@ class Replicas:
 
         The facts are "nodes" ({node: number of keys}), "differing" and "unsettled" (differing keys that may still have been changing).
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        all_acts = acts(history)
+        all_acts = list_acts(history)
         dumps = last_dumps(all_acts)
         facts: dict[str, Any] = {"nodes": {node: len(dump.holds) for node, dump in dumps.items()}, "differing": 0, "unsettled": 0}
         findings = Findings(context.expected, [DIVERGENCE])
         if len(dumps) < 2:
             return findings.verdict(
-                facts, f"{counted(len(dumps), 'node has', 'nodes have')} a dump that succeeded; two are needed to compare"
+                facts, f"{format_count(len(dumps), 'node has', 'nodes have')} a dump that succeeded; two are needed to compare"
             )
-        changing = _restless(all_acts, dumps)
+        changing = _find_changing_keys(all_acts, dumps)
         for key in dict.fromkeys(key for dump in dumps.values() for key in dump.holds):
             values = {node: dump.holds.get(key, ABSENT) for node, dump in dumps.items()}
             if len(set(values.values())) > 1:
                 facts["differing"] += 1
-                if key in changing or EVERYTHING in changing:
+                if key in changing or ALL_KEYS in changing:
                     facts["unsettled"] += 1
                 else:
-                    findings.add(DIVERGENCE, (), partial(_tell, key, values, dumps))
-        return findings.verdict(facts, _why_unknown(facts, dumps, changing, context))
+                    findings.add(DIVERGENCE, (), partial(_explain, key, values, dumps))
+        return findings.verdict(facts, _unknown_reason(facts, dumps, changing, context))
 
 
 def last_dumps(all_acts: Sequence[Act]) -> dict[str, Dump]:
@@ -66,67 +66,67 @@ def last_dumps(all_acts: Sequence[Act]) -> dict[str, Dump]:
     for act in all_acts:
         if act.f == "dump" and act.ok:
             if act.node is None:
-                raise strange(act, "a dump names no node")
+                raise make_unsupported_op_error(act, "a dump names no node")
             if act.node not in latest or act.call > latest[act.node].call:
                 latest[act.node] = act
-    return {node: Dump(latest[node], _holds(latest[node])) for node in sorted(latest)}
+    return {node: Dump(latest[node], _parse_dump(latest[node])) for node in sorted(latest)}
 
 
-def _holds(act: Act) -> dict[Hashable, Hashable]:
+def _parse_dump(act: Act) -> dict[Hashable, Hashable]:
     value = act.given
     if isinstance(value, list):
-        return {position: ident(element) for position, element in enumerate(value)}
+        return {position: to_hashable(element) for position, element in enumerate(value)}
     if isinstance(value, dict):
-        return {ident(key): ident(element) for key, element in value.items()}
+        return {to_hashable(key): to_hashable(element) for key, element in value.items()}
     if value is None:
         return {}
-    raise strange(act, f"a dump gave {str(value)[:60]!r}, neither a map nor a list")
+    raise make_unsupported_op_error(act, f"a dump gave {str(value)[:60]!r}, neither a map nor a list")
 
 
-def _restless(all_acts: Sequence[Act], dumps: Mapping[str, Dump]) -> dict[Any, Act]:
+def _find_changing_keys(all_acts: Sequence[Act], dumps: Mapping[str, Dump]) -> dict[Any, Act]:
     """Map each key that may have changed between the first and the last dump to such a write. ALL_KEYS stands for unknown keys."""
     first, last = min(dump.act.call for dump in dumps.values()), max(dump.act.ret for dump in dumps.values())
     listed = any(isinstance(dump.act.given, list) for dump in dumps.values())  # keys are positions: a write may move any of them
     found: dict[Any, Act] = {}
     for act in all_acts:
-        if act.f not in READS and act.outcome != FAIL and act.call < last and act.ret > first:
-            for key in [EVERYTHING] if listed else _touched(act):
+        if act.f not in READ_OPS and act.outcome != FAIL and act.call < last and act.ret > first:
+            for key in [ALL_KEYS] if listed else _written_keys(act):
                 found.setdefault(key, act)
     return found
 
 
-def _touched(act: Act) -> list[Any]:
+def _written_keys(act: Act) -> list[Any]:
     """Return the keys that an op writes, each also as a string, since that is how a dump's JSON map spells it."""
     value = act.asked
     if isinstance(value, dict) and "key" in value:
-        return [ident(value["key"]), str(value["key"])]
+        return [to_hashable(value["key"]), str(value["key"])]
     if act.f == "txn" and isinstance(value, list) and all(isinstance(mop, list) and len(mop) > 1 for mop in value):
-        return [name for mop in value if mop[0] != "r" for name in (ident(mop[1]), str(mop[1]))]
-    return [EVERYTHING]
+        return [name for mop in value if mop[0] != "r" for name in (to_hashable(mop[1]), str(mop[1]))]
+    return [ALL_KEYS]
 
 
-def _why_unknown(facts: Mapping[str, Any], dumps: Mapping[str, Dump], changing: Mapping[Any, Act], context: CheckContext) -> str:
+def _unknown_reason(facts: Mapping[str, Any], dumps: Mapping[str, Dump], changing: Mapping[Any, Act], context: CheckContext) -> str:
     if missing := [node for node in context.nodes if node not in dumps]:
         return f"no dump of {', '.join(missing)} succeeded"
     if facts["unsettled"]:
         act = next(iter(changing.values()))
-        differ = counted(facts["unsettled"], "key differs", "keys differ")
+        differ = format_count(facts["unsettled"], "key differs", "keys differ")
         return f"{differ}, and writes to them may have come between the dumps (the first is {act.f} #{act.call})"
     return "" if any(dump.holds for dump in dumps.values()) else "all dumps are empty, so nothing was compared"
 
 
-def _tell(key: Hashable, values: Mapping[str, Hashable], dumps: Mapping[str, Dump]) -> Anomaly:
+def _explain(key: Hashable, values: Mapping[str, Hashable], dumps: Mapping[str, Dump]) -> Anomaly:
     by_value: dict[Hashable, list[str]] = {}
     for node, value in values.items():
         by_value.setdefault(value, []).append(node)
-    parts = [f"{_show(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()]
+    parts = [f"{_format_short(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()]
     ops = sorted(index for dump in dumps.values() for index in dump.act.ops)
-    witness = {"key": plain(key), "dumps": {node: dump.act.call for node, dump in dumps.items()}}
-    return Anomaly(DIVERGENCE, f"{show(key)} is {'; '.join(parts)}", ops, key=plain(key), witness=witness)
+    witness = {"key": to_json_value(key), "dumps": {node: dump.act.call for node, dump in dumps.items()}}
+    return Anomaly(DIVERGENCE, f"{format_value(key)} is {'; '.join(parts)}", ops, key=to_json_value(key), witness=witness)
 
 
-def _show(value: Hashable) -> str:
-    return show(value)[:80]
+def _format_short(value: Hashable) -> str:
+    return format_value(value)[:80]
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -144,7 +144,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
             return False
         value, key = call.completion.value, anomaly.witness["key"]
         if isinstance(value, list):
-            seen.add(ident(value[key]) if key < len(value) else ABSENT)
+            seen.add(to_hashable(value[key]) if key < len(value) else ABSENT)
         else:
-            seen.add(next((ident(element) for name, element in (value or {}).items() if ident(name) == ident(key)), ABSENT))
+            seen.add(next((to_hashable(element) for name, element in (value or {}).items() if to_hashable(name) == to_hashable(key)), ABSENT))
     return len(seen) > 1

@@ -19,20 +19,20 @@ versions.py (observed writers with unknown outcome) and phenomena.py (future-rea
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
-_SESSIONS = [CheckerSpec("weak-isolation"), CheckerSpec("serial")]  # if only the order within sessions is known
+_SESSION_CHECKERS = [CheckerSpec("weak-isolation"), CheckerSpec("serial")]  # if only the order within sessions is known
 MODELS = {
     "rw-register": Model(
         "strict-serializable",
         [CheckerSpec("rw-register")],
         "serializable",
-        _SESSIONS,
+        _SESSION_CHECKERS,
         words=frozenset({"txn"}),
         fits=lambda seen: seen.micro_op == "w",
     )
 }
 
-__getattr__ = late(__name__, RwRegister="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, RwRegister="checker", verify_witness="proof")

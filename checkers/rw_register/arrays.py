@@ -8,19 +8,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from splitbrain.checkers.rw_register.serial_order import Steps
+from splitbrain.checkers.rw_register.serial_order import OrderProblem
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.txn_columns import TxnColumns
+    from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 
 
-def steps_from(columns: TxnColumns) -> Steps | None:
+def build_problem_from_columns(columns: TxnColumns) -> OrderProblem | None:
     """Return the same as `steps_of` in serial_order.py, but as arrays. This costs about 0.2 us per micro-op."""
     import numpy as np
 
-    from splitbrain.checkers.rw_register.kernels import OK, WRITE, arrange, note_reads, note_writes
-    from splitbrain.harness.history.columns import NULL
-    from splitbrain.harness.history.txn_columns import NEVER
+    from splitbrain.checkers.rw_register.kernels import OK, WRITE, fill_problem, resolve_reads, index_writes
+    from splitbrain.harness.history.arrays.columns import NULL
+    from splitbrain.harness.history.arrays.txn_columns import NEVER
 
     txns, keys, writes = len(columns.call), len(columns.key_texts[0]), int(np.count_nonzero(columns.f == WRITE))
     if (columns.f == 1).any():  # an append: these are not registers
@@ -32,14 +32,14 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     written = (table, of_key, of_value, of_txn, final)
     last, stamp = np.empty(keys, np.int64), np.full(keys, -1, np.int64)
     # The columns also hold micro-ops that no transaction refers to; those get no number.
-    if not note_writes(*mops, NULL, *written, last, stamp):
+    if not index_writes(*mops, NULL, *written, last, stamp):
         return None
     numbered = int((table >= 0).sum())
     of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
     stamp[:] = -1
     committed, read_at = np.zeros(txns, np.bool_), np.empty(txns + 1, np.int64)
     read = np.empty(int(columns.size.sum()), np.int64)
-    if not note_reads(*mops, columns.length, NULL, table, of_key, of_value, of_txn, final, last, stamp, committed, read_at, read):
+    if not resolve_reads(*mops, columns.length, NULL, table, of_key, of_value, of_txn, final, last, stamp, committed, read_at, read):
         return None
     read = read[: read_at[txns]]
     kept = final & committed[of_txn]
@@ -50,14 +50,14 @@ def steps_from(columns: TxnColumns) -> Steps | None:
     ok = columns.outcome == OK
     ret = np.where(ok, columns.ret, NEVER)
     outputs = (key, writer, reader_at, reader, write_at, write, first, latest, chain)
-    count = arrange(columns.call, ret, of_key, of_txn, kept, read_at, read, *outputs, NEVER)
+    count = fill_problem(columns.call, ret, of_key, of_txn, kept, read_at, read, *outputs, NEVER)
     # Group the versions by key, each key's in order of earliest completion.
     ranked = np.flatnonzero(kept)
     ranked = ranked[np.lexsort((first[ranked], of_key[ranked]))]
     rank_at = np.concatenate(([0], np.cumsum(np.bincount(of_key[ranked], minlength=keys))))
     due = np.flatnonzero(ok)
     due = due[np.argsort(ret[due], kind="stable")]
-    return Steps(
+    return OrderProblem(
         columns.call,
         ret,
         due,

@@ -13,30 +13,30 @@ from collections.abc import Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers.models import model_named, ruled_out
-from splitbrain.checkers.rw_register.complete import settle
-from splitbrain.checkers.rw_register.dependencies import Dependencies, dependencies
+from splitbrain.checkers.rw_register.complete import run_complete_searches
+from splitbrain.checkers.rw_register.dependencies import Dependencies, infer_dependencies
 from splitbrain.checkers.rw_register.fast import has_serial_order
-from splitbrain.checkers.rw_register.fractured import fractures
-from splitbrain.checkers.rw_register.large import compile_all, prepare, refuted, tried
-from splitbrain.checkers.rw_register.orders import ASSUMABLE
-from splitbrain.checkers.rw_register.phenomena import phenomena
-from splitbrain.checkers.rw_register.search import find_cycles
-from splitbrain.checkers.rw_register.story import tell_cycle, tell_cyclic, tell_finding, tell_fracture
+from splitbrain.checkers.rw_register.fractured import find_fractured_reads
+from splitbrain.checkers.rw_register.large import compile_all, compile_if_missing, find_array_anomalies, try_serial_order
+from splitbrain.checkers.rw_register.version_order import ASSUMABLE
+from splitbrain.checkers.rw_register.phenomena import find_phenomena
+from splitbrain.checkers.rw_register.cycle_search import find_cycles
+from splitbrain.checkers.rw_register.explanation import explain_cycle, explain_cyclic_versions, explain_finding, explain_fractured_read
 from splitbrain.checkers.rw_register.versions import Versions
-from splitbrain.checkers.transactions.composition import BY_READS, DECIDED, SHOWN, STRICT, compose, first_of_each, shown
-from splitbrain.checkers.transactions.starts import StartsAs, columns_from_null
-from splitbrain.checkers.transactions.txns import NEVER, Txn, read_register_txns, show
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.transactions.verdicts import DECIDED_WITHOUT_RW, DECIDED_MODELS, MAX_SHOWN, STRICT_SERIALIZABLE, build_verdict, select_findings, select_cycles
+from splitbrain.checkers.transactions.initial_value import InitialValueOption, replace_initial_in_columns
+from splitbrain.checkers.transactions.txns import NEVER, Txn, read_register_txns, format_value
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import OK
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-BY_CYCLES = BY_READS  # any write order that fits wr (and process or real-time) edges satisfies these, so cycles decide them
-OF_REAL_TIME = frozenset({"strong-read-uncommitted", "strong-read-committed"})  # undecidable if only the order within sessions is known
+DECIDED_BY_CYCLES = DECIDED_WITHOUT_RW  # any write order that fits wr (and process or real-time) edges satisfies these, so cycles decide them
+NEED_REAL_TIME = frozenset({"strong-read-uncommitted", "strong-read-committed"})  # undecidable if only the order within sessions is known
 
 
-class RwRegister(StartsAs):
+class RwRegister(InitialValueOption):
     """Checks transactions on read-write registers.
 
     `consistency` is the promised model; the default is the context's, or strict-serializable. The `*_keys` options are Elle's assumptions
@@ -48,7 +48,7 @@ class RwRegister(StartsAs):
         "wfr_keys": "true: assume that whoever reads a version of a key and writes the key writes the next one",
         "sequential_keys": "true: assume that each key is sequentially consistent",
         "linearizable_keys": "true: assume that each key is linearizable",
-        **StartsAs.starting,
+        **InitialValueOption.starting,
     }
 
     demands: ClassVar[tuple[str, ...]] = ("wfr_keys", "sequential_keys", "linearizable_keys")
@@ -73,7 +73,7 @@ class RwRegister(StartsAs):
     def warm(history: History) -> None:
         """Compile missing code before the check is forked, outside its budget."""
         if history.txns is not None:
-            prepare()
+            compile_if_missing()
 
     @staticmethod
     def compile_kernels(_: object) -> None:
@@ -86,26 +86,26 @@ class RwRegister(StartsAs):
         Anomalies that the promised model prohibits come first, at most 8 of each type. Counts are of components for cycle types, and of
         transactions for the other types.
         """
-        expected = self.consistency or model_named(context.expected or STRICT)
+        expected = self.consistency or model_named(context.expected or STRICT_SERIALIZABLE)
         if not history.by_sessions and (self.initial is None or type(self.initial) is int):
-            normalized = history if self.initial is None else _from_null(history, self.initial)
-            if (first := tried(normalized)).facts is not None:
-                return compose(Counter(), [], expected, first.facts, DECIDED)
-            if not self.assumed and (verdict := refuted(normalized, expected, first)) is not None:
+            normalized = history if self.initial is None else _replace_initial(history, self.initial)
+            if (first := try_serial_order(normalized)).facts is not None:
+                return build_verdict(Counter(), [], expected, first.facts, DECIDED_MODELS)
+            if not self.assumed and (verdict := find_array_anomalies(normalized, expected, first)) is not None:
                 return self.add_initial_note(verdict)
         return self.add_initial_note(
-            judge(self.replace_initial(read_register_txns(history)), expected, self.assumed, by_sessions=history.by_sessions)
+            check_register_txns(self.replace_initial(read_register_txns(history)), expected, self.assumed, by_sessions=history.by_sessions)
         )
 
 
-def _from_null(history: History, initial: int) -> History:
+def _replace_initial(history: History, initial: int) -> History:
     """Return a history that has only columns, in which the initial value is replaced by null."""
     result = History([])
-    result.txns = None if history.txns is None else columns_from_null(history.txns, initial)
+    result.txns = None if history.txns is None else replace_initial_in_columns(history.txns, initial)
     return result
 
 
-def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by_sessions: bool = False) -> Verdict:
+def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by_sessions: bool = False) -> Verdict:
     """Check the transactions with all rules and return the verdict. With `by_sessions`, positions say nothing about real time."""
     timed = txns
     if by_sessions:
@@ -120,52 +120,52 @@ def judge(txns: Sequence[Txn], expected: str, assumed: Sequence[str] = (), *, by
         "keys": len(versions.keys),
     }
     if versions.repeated is not None:
-        return _without_versions(timed, expected, facts, assumed, _twice(versions), by_sessions=by_sessions)
+        return _check_without_versions(timed, expected, facts, assumed, _format_repeated(versions), by_sessions=by_sessions)
     if not by_sessions and has_serial_order(txns):
-        return compose(Counter(), [], expected, facts, DECIDED)
-    findings = phenomena(versions)
-    found = dependencies(versions, assumed)
+        return build_verdict(Counter(), [], expected, facts, DECIDED_MODELS)
+    findings = find_phenomena(versions)
+    found = infer_dependencies(versions, assumed)
     counts = Counter(finding.type for finding in findings)
-    anomalies = [tell_finding(finding) for finding in first_of_each(findings, SHOWN)]
+    anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
     _add_cycles(versions, found, counts, anomalies)
     if not counts and not any(reading.txn.outcome == OK for key in versions.keys.values() for reading in key.readings):
         return Verdict("unknown", reason="no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
-    outcome = settle(timed, expected, violated, assumed, by_sessions=by_sessions)
+    outcome = run_complete_searches(timed, expected, violated, assumed, by_sessions=by_sessions)
     new_anomalies = [anomaly for anomaly in outcome.anomalies if anomaly.type not in counts]
     counts.update({type_: count for type_, count in outcome.counts.items() if type_ not in counts})
-    decided = BY_CYCLES - OF_REAL_TIME if by_sessions else BY_CYCLES
-    return compose(counts, [*anomalies, *new_anomalies], expected, facts, decided | outcome.holds, outcome.undecided)
+    decided = DECIDED_BY_CYCLES - NEED_REAL_TIME if by_sessions else DECIDED_BY_CYCLES
+    return build_verdict(counts, [*anomalies, *new_anomalies], expected, facts, decided | outcome.holds, outcome.undecided)
 
 
-def _without_versions(
+def _check_without_versions(
     txns: Sequence[Txn], expected: str, facts: dict[str, Any], assumed: Sequence[str], reason: str, *, by_sessions: bool
 ) -> Verdict:
     """Check a history in which a value was written twice. The searches for an order need no versions and may still decide it."""
-    outcome = settle(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
+    outcome = run_complete_searches(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
     if outcome.counts or outcome.holds:
-        return compose(Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason)
+        return build_verdict(Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason)
     return Verdict("unknown", reason=reason, facts=facts)
 
 
-def _twice(versions: Versions) -> str:
+def _format_repeated(versions: Versions) -> str:
     repeated = versions.repeated
     assert repeated is not None
     if repeated.value is None:
-        start = f"null, the state of {show(repeated.key)} at the start, is written to it (#{repeated.second})"
+        start = f"null, the state of {format_value(repeated.key)} at the start, is written to it (#{repeated.second})"
         return f"{start}: a read of it does not say which one it saw"
     ops = f"#{repeated.first}, #{repeated.second}"
-    return f"{show(repeated.value)} is written to {show(repeated.key)} twice ({ops}): a read of it does not say which one it saw"
+    return f"{format_value(repeated.value)} is written to {format_value(repeated.key)} twice ({ops}): a read of it does not say which one it saw"
 
 
 def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
     cycles = find_cycles(versions.txns, versions.committed, found)
-    fractured_reads = fractures(versions, found.always)
+    fractured_reads = find_fractured_reads(versions, found.always)
     counts.update(cycle.type for cycle in cycles)
     counts.update({"cyclic-versions": len(found.cyclic), "fractured-read": len(fractured_reads)})
     for type_ in [type_ for type_, count in counts.items() if not count]:
         del counts[type_]
     by_suffix = {"process": found.process, "realtime": found.realtime}
-    anomalies += [tell_cyclic(claims) for claims in found.cyclic[:SHOWN]]
-    anomalies += [tell_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in shown(cycles)]
-    anomalies += [tell_fracture(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:SHOWN]]
+    anomalies += [explain_cyclic_versions(claims) for claims in found.cyclic[:MAX_SHOWN]]
+    anomalies += [explain_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in select_cycles(cycles)]
+    anomalies += [explain_fractured_read(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:MAX_SHOWN]]

@@ -13,14 +13,14 @@ from typing import Any
 
 import numpy as np
 
-from splitbrain.checkers.rw_register.serial_order import Loops, Steps
+from splitbrain.checkers.rw_register.serial_order import Loops, OrderProblem
 from splitbrain.harness.compiled.kernels import njit
 
 
 @cache
-def compiled() -> Loops:
+def load_compiled_loops() -> Loops:
     """Return the compiled loops. Raise RuntimeError if numba finds no writable folder for compiled code."""
-    windows, executing = _loaded("splitbrain.checkers.rw_register.windows"), _loaded("splitbrain.checkers.rw_register.executing")
+    windows, executing = _load_compiled_module("splitbrain.checkers.rw_register.windows"), _load_compiled_module("splitbrain.checkers.rw_register.executing")
     return Loops(
         windows.tighten,
         windows.crossed,
@@ -34,12 +34,12 @@ def compiled() -> Loops:
     )
 
 
-def as_arrays(steps: Steps) -> Steps:
+def problem_to_arrays(steps: OrderProblem) -> OrderProblem:
     """Return the problem with its lists converted to arrays."""
-    return Steps(*(np.array(column, np.int64) for column in steps))
+    return OrderProblem(*(np.array(column, np.int64) for column in steps))
 
 
-def _loaded(name: str) -> Any:
+def _load_compiled_module(name: str) -> Any:
     spec = importlib.util.find_spec(name)
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)

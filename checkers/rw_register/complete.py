@@ -12,23 +12,23 @@ from dataclasses import dataclass, field
 
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.rw_register.fast import has_serial_order
-from splitbrain.checkers.rw_register.orders import LINEARIZABLE, SEQUENTIAL
+from splitbrain.checkers.rw_register.version_order import LINEARIZABLE, SEQUENTIAL
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
-from splitbrain.harness.op import INFO, OK
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import INFO, OK
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 CAUSAL = "causal-cerone"
 # Weakest first: for any other model, the first that implies it is checked.
-ASKED = ("snapshot-isolation", "serializable", "strong-session-snapshot-isolation", "strong-session-serializable",
+SEARCHABLE_MODELS = ("snapshot-isolation", "serializable", "strong-session-snapshot-isolation", "strong-session-serializable",
          "strong-snapshot-isolation", "strict-serializable")  # fmt: skip
-NO_TIME = ("snapshot-isolation", "serializable")
-MANY, SLACKS = 1000, (8, 16, 32, 64, 128, 256)  # above this size, first look for an order that nearly respects real time
-FEW = 300  # up to this many transactions, check the other models too, so that `holds` is complete
+UNTIMED_MODELS = ("snapshot-isolation", "serializable")
+MIN_TXNS_FOR_SLACK, SLACKS = 1000, (8, 16, 32, 64, 128, 256)  # above this size, first look for an order that nearly respects real time
+MAX_TXNS_FOR_ALL_MODELS = 300  # up to this many transactions, check the other models too, so that `holds` is complete
 
 
 @dataclass
-class Settled:
+class SearchResult:
     """What the searches found: the models that hold (with those they imply), further anomalies, and the reason if undecided."""
 
     holds: set[str] = field(default_factory=set)
@@ -37,38 +37,38 @@ class Settled:
     undecided: str = ""
 
 
-def settle(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool) -> Settled:
+def run_complete_searches(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool) -> SearchResult:
     """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
-    result = Settled()
+    result = SearchResult()
     wanted = [expected] if expected not in violated else []
-    if len(txns) <= FEW:
-        wanted += [model for model in (CAUSAL, *ASKED) if model not in violated and model != expected]
+    if len(txns) <= MAX_TXNS_FOR_ALL_MODELS:
+        wanted += [model for model in (CAUSAL, *SEARCHABLE_MODELS) if model not in violated and model != expected]
     for model in wanted:
         if model in result.holds or model in violated:
             continue
         previous_reason = result.undecided
-        violated |= _causal(txns, result, assumed) if model == CAUSAL else _orders(txns, model, result, assumed, by_sessions, expected)
+        violated |= _decide_causal(txns, result, assumed) if model == CAUSAL else _decide_by_order(txns, model, result, assumed, by_sessions, expected)
         if model != expected:
             result.undecided = previous_reason
     return result
 
 
-def _causal(txns: Sequence[Txn], result: Settled, assumed: Sequence[str]) -> frozenset[str]:
+def _decide_causal(txns: Sequence[Txn], result: SearchResult, assumed: Sequence[str]) -> frozenset[str]:
     """Decide causal consistency, apart from the user's assumptions. Update `result` and return the violated models."""
-    from splitbrain.checkers.weak_isolation.checker import compose
-    from splitbrain.checkers.weak_isolation.levels import judge
+    from splitbrain.checkers.weak_isolation.checker import build_level_verdict
+    from splitbrain.checkers.weak_isolation.levels import check_levels
 
-    judgement = judge(txns, sessions=False)
+    judgement = check_levels(txns, sessions=False)
     if judgement.violated_level is not None:
-        return _take(result, compose(judgement, CAUSAL, False))
+        return _add_anomalies(result, build_level_verdict(judgement, CAUSAL, False))
     if judgement.unclear is not None:  # an ambiguous read was left out, which can only hide an anomaly
-        result.undecided = f"whether {CAUSAL} holds is not known: {compose(judgement, CAUSAL, False).reason}"
+        result.undecided = f"whether {CAUSAL} holds is not known: {build_level_verdict(judgement, CAUSAL, False).reason}"
         return frozenset()
-    if not _keeps(CAUSAL, assumed):
-        result.undecided = _assumed(CAUSAL)
+    if not _satisfies_assumptions(CAUSAL, assumed):
+        result.undecided = _format_assumption_reason(CAUSAL)
         return frozenset()
     info_readers = [txn for txn in txns if txn.outcome == INFO and any(mop.kind == READ and mop.value is not UNSEEN for mop in txn.mops)]
-    if info_readers and not _causal_with(txns):
+    if info_readers and not _is_causal_with_info_reads(txns):
         result.undecided = (
             f"#{info_readers[0].call}, whose outcome is unknown, reports what it read; nothing here decides {CAUSAL} with such reads"
         )
@@ -77,45 +77,45 @@ def _causal(txns: Sequence[Txn], result: Settled, assumed: Sequence[str]) -> fro
     return frozenset()
 
 
-def _causal_with(txns: Sequence[Txn]) -> bool:
+def _is_causal_with_info_reads(txns: Sequence[Txn]) -> bool:
     """Return whether causal consistency still holds when the reads of observed transactions with unknown outcome count too."""
-    from splitbrain.checkers.weak_isolation.levels import judge
+    from splitbrain.checkers.weak_isolation.levels import check_levels
 
     versions = Versions(txns)
     if versions.repeated is not None:  # unknown which writer of a value was observed
         return False
     committed = versions.committed
-    return judge([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).violated_level is None
+    return check_levels([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).violated_level is None
 
 
-def _orders(txns: Sequence[Txn], model: str, result: Settled, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
+def _decide_by_order(txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
     """Decide a model by searching for an order, apart from the user's assumptions. Update `result` and return the violated models.
 
     A model outside SEARCHABLE_MODELS is decided only if a stronger one holds.
     """
-    from splitbrain.checkers.serial.checker import judge
+    from splitbrain.checkers.serial.checker import check_serial
 
-    searched = asked_for(model)
+    searched = find_searchable_model(model)
     if searched is None:
         return frozenset()
-    if len(txns) > MANY and searched in NO_TIME and not by_sessions and _keeps(searched, assumed) and has_serial_order(txns, SLACKS):
+    if len(txns) > MIN_TXNS_FOR_SLACK and searched in UNTIMED_MODELS and not by_sessions and _satisfies_assumptions(searched, assumed) and has_serial_order(txns, SLACKS):
         result.holds |= implied(["serializable"])
         return frozenset()
-    verdict = judge(txns, searched, by_sessions=by_sessions)
+    verdict = check_serial(txns, searched, by_sessions=by_sessions)
     held = implied(verdict.holds) if verdict.valid is True else frozenset()
-    kept = frozenset(one for one in held if _keeps(one, assumed))
+    kept = frozenset(one for one in held if _satisfies_assumptions(one, assumed))
     result.holds |= implied(kept)
     if model == expected and model not in result.holds:
-        result.undecided = _why(verdict, model, searched, bool(held))
-    return _take(result, verdict) if verdict.valid is False else frozenset()
+        result.undecided = _format_undecided_reason(verdict, model, searched, bool(held))
+    return _add_anomalies(result, verdict) if verdict.valid is False else frozenset()
 
 
-def asked_for(model: str) -> str | None:
+def find_searchable_model(model: str) -> str | None:
     """Return the weakest of SEARCHABLE_MODELS that is or implies this model, or None."""
-    return model if model in ASKED else next((stronger for stronger in ASKED if model in implied([stronger])), None)
+    return model if model in SEARCHABLE_MODELS else next((stronger for stronger in SEARCHABLE_MODELS if model in implied([stronger])), None)
 
 
-def _take(result: Settled, verdict: Verdict) -> frozenset[str]:
+def _add_anomalies(result: SearchResult, verdict: Verdict) -> frozenset[str]:
     """Add the verdict's anomalies of types not seen so far, and return the models that they rule out."""
     new_anomalies = [anomaly for anomaly in verdict.anomalies if anomaly.type not in result.counts]
     result.anomalies += new_anomalies
@@ -123,7 +123,7 @@ def _take(result: Settled, verdict: Verdict) -> frozenset[str]:
     return frozenset(model for anomaly in new_anomalies for model in anomaly.rules_out)
 
 
-def _keeps(model: str, assumed: Sequence[str]) -> bool:
+def _satisfies_assumptions(model: str, assumed: Sequence[str]) -> bool:
     """Return whether every order that the model allows satisfies the assumptions. Every model satisfies wfr-keys."""
     within = implied([model])
     sessions = "strong-session-snapshot-isolation" in within
@@ -131,15 +131,15 @@ def _keeps(model: str, assumed: Sequence[str]) -> bool:
     return (SEQUENTIAL not in assumed or sessions) and (LINEARIZABLE not in assumed or real_time)
 
 
-def _assumed(model: str) -> str:
+def _format_assumption_reason(model: str) -> str:
     return f"no anomaly breaks {model}, and an order that explains all reads exists, but it may contradict what was assumed about the keys"
 
 
-def _why(verdict: Verdict, model: str, searched: str, found: bool) -> str:
+def _format_undecided_reason(verdict: Verdict, model: str, searched: str, found: bool) -> str:
     if verdict.valid == "unknown":
         return f"no anomaly breaks {model}; whether {searched} holds is unknown: {verdict.reason}"
     if found:
-        return _assumed(model)
+        return _format_assumption_reason(model)
     if model != searched:
         return f"no anomaly breaks {model}, but {searched}, which would imply it, does not hold"
     return ""

@@ -25,23 +25,15 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.rw_register.orders import (
-    INITIAL,
-    Before,
-    CyclicVersions,
-    assumed_order,
-    in_real_time,
-    of_each_process,
-    read_before_write,
-)
+from splitbrain.checkers.rw_register.version_order import INITIAL, OrderClaim, CyclicVersions, infer_assumed_claims, infer_realtime_claims, infer_process_claims, infer_read_write_claims
 from splitbrain.checkers.rw_register.versions import Key, Versions
 from splitbrain.checkers.transactions.edges import RW, WR, WW
 from splitbrain.checkers.transactions.txns import Txn
 
-MOST_PAIRS, NEAR = 100_000, 16  # per key: readers of null times writers; beyond that, only nearby writers get edges
+MAX_PAIRS, NEARBY_WRITERS = 100_000, 16  # per key: readers of null times writers; beyond that, only nearby writers get edges
 
 
-class Why(NamedTuple):
+class Dependency(NamedTuple):
     """The evidence for an edge: `value` of `key`.
 
     For ww and rw, `before` is the earlier version (None for null) and `claim` the reason why it is earlier (None for null, which precedes
@@ -52,7 +44,7 @@ class Why(NamedTuple):
     key: Hashable
     value: Hashable
     before: Hashable = None
-    claim: Before | None = None
+    claim: OrderClaim | None = None
 
     @property
     def source(self) -> str:
@@ -60,7 +52,7 @@ class Why(NamedTuple):
         return self.claim.source if self.claim is not None else INITIAL
 
 
-Edges = dict[tuple[int, int], Why]
+Edges = dict[tuple[int, int], Dependency]
 
 
 class Dependencies(NamedTuple):
@@ -72,27 +64,27 @@ class Dependencies(NamedTuple):
     cyclic: list[CyclicVersions]
 
 
-def dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Dependencies:
+def infer_dependencies(versions: Versions, assumed: Sequence[str] = ()) -> Dependencies:
     """Return the three graphs, without self-loops. `assumed` names the sources of version order that the user assumes."""
     always: Edges = {}
     process: Edges = {}
     realtime: Edges = {}
     cyclic: list[CyclicVersions] = []
     for key in versions.keys.values():
-        claims = assumed_order(versions, key, assumed, cyclic)
-        own = list(read_before_write(versions, key))
-        add_edges(always, _reads_from(versions, key))
-        add_edges(always, _replaced(versions, key, claims))
+        claims = infer_assumed_claims(versions, key, assumed, cyclic)
+        own = list(infer_read_write_claims(versions, key))
+        add_edges(always, _infer_wr_edges(versions, key))
+        add_edges(always, _infer_claim_edges(versions, key, claims))
         # The ww edge of a read-before-write claim is already there as wr, so only its rw edges are added.
-        add_edges(always, (edge for edge in _replaced(versions, key, own) if edge[2].kind == RW))
-        add_edges(always, _ended_the_start(key, {claim.after for claim in (*claims, *own)}))
-        add_edges(process, _replaced(versions, key, of_each_process(key)))
-        add_edges(realtime, _replaced(versions, key, in_real_time(key)))
-    process = together(always, process)
-    return Dependencies(always, process, together(process, realtime), cyclic)
+        add_edges(always, (edge for edge in _infer_claim_edges(versions, key, own) if edge[2].kind == RW))
+        add_edges(always, _infer_initial_rw_edges(key, {claim.after for claim in (*claims, *own)}))
+        add_edges(process, _infer_claim_edges(versions, key, infer_process_claims(key)))
+        add_edges(realtime, _infer_claim_edges(versions, key, infer_realtime_claims(key)))
+    process = merge_edges(always, process)
+    return Dependencies(always, process, merge_edges(process, realtime), cyclic)
 
 
-Edge = tuple[Txn, Txn, Why]
+Edge = tuple[Txn, Txn, Dependency]
 
 
 def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
@@ -104,7 +96,7 @@ def add_edges(edges: Edges, found: Iterable[Edge]) -> None:
                 edges[first.number, second.number] = evidence
 
 
-def together(edges: Edges, more: Edges) -> Edges:
+def merge_edges(edges: Edges, more: Edges) -> Edges:
     """Return the union of two graphs. If `more` is empty, return `edges` itself."""
     if not more:
         return edges
@@ -116,27 +108,27 @@ def together(edges: Edges, more: Edges) -> Edges:
     return both
 
 
-def _reads_from(versions: Versions, key: Key) -> Iterator[Edge]:
+def _infer_wr_edges(versions: Versions, key: Key) -> Iterator[Edge]:
     for value, readers in key.readers.items():
         write = key.writes.get(value)
         if write is not None and versions.committed[write.txn.number]:
             for reader in readers:
-                yield write.txn, reader, Why(WR, key.name, value)
+                yield write.txn, reader, Dependency(WR, key.name, value)
 
 
-def _replaced(versions: Versions, key: Key, claims: Iterable[Before]) -> Iterator[Edge]:
+def _infer_claim_edges(versions: Versions, key: Key, claims: Iterable[OrderClaim]) -> Iterator[Edge]:
     """Yield the ww and rw edges that follow from these claims."""
     for claim in claims:
         following = key.committed_writer(claim.after, versions.committed)
         assert following is not None
         writer = key.committed_writer(claim.before, versions.committed)
         if writer is not None:
-            yield writer, following, Why(WW, key.name, claim.after, claim.before, claim)
+            yield writer, following, Dependency(WW, key.name, claim.after, claim.before, claim)
         for reader in key.readers.get(claim.before, ()):
-            yield reader, following, Why(RW, key.name, claim.after, claim.before, claim)
+            yield reader, following, Dependency(RW, key.name, claim.after, claim.before, claim)
 
 
-def _ended_the_start(key: Key, later: set[Hashable]) -> Iterator[Edge]:
+def _infer_initial_rw_edges(key: Key, later: set[Hashable]) -> Iterator[Edge]:
     """Yield rw edges from the readers of null to the writers of the versions that are not in `later`.
 
     If there are too many pairs, each reader gets edges only to the earliest writers and to those near its own time. The complete searches
@@ -147,8 +139,8 @@ def _ended_the_start(key: Key, later: set[Hashable]) -> Iterator[Edge]:
     calls = [writer.call for _, writer in versions]
     for reader in readers:
         chosen = versions
-        if len(versions) * len(readers) > MOST_PAIRS:
+        if len(versions) * len(readers) > MAX_PAIRS:
             at = bisect_left(calls, reader.call)
-            chosen = [*versions[:NEAR], *versions[max(NEAR, at - NEAR) : at + NEAR]]
+            chosen = [*versions[:NEARBY_WRITERS], *versions[max(NEARBY_WRITERS, at - NEARBY_WRITERS) : at + NEARBY_WRITERS]]
         for value, writer in chosen:
-            yield reader, writer, Why(RW, key.name, value)
+            yield reader, writer, Dependency(RW, key.name, value)

@@ -13,28 +13,28 @@ from __future__ import annotations
 
 import numpy as np
 
-from splitbrain.checkers.rw_register.kernels import FAIL, INFO, NULL_LENGTH, OK, SCALAR, WRITE, slot
+from splitbrain.checkers.rw_register.kernels import FAIL, INFO, NULL_LENGTH, OK, SCALAR, WRITE, find_slot
 from splitbrain.harness.compiled.kernels import njit
 
 WW, WR, RW = 0, 1, 2
 ALWAYS, PROCESS, REALTIME = 0, 1, 2  # the graph to which an edge belongs
-INITIAL, OWN, LATER = 0, 1, 2  # why two versions are ordered: null comes first; read before write; process or real time
+INITIAL, READ_BEFORE_WRITE, LATER = 0, 1, 2  # why two versions are ordered: null comes first; read before write; process or real time
 UNREAD, NEVER_WRITTEN = -2, -1  # in place of a version: nothing was read; a value that nobody wrote
-WIDE = 64  # transactions with more micro-ops are left to the plain rules
+MAX_MOPS = 64  # transactions with more micro-ops are left to the plain rules
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _shown(t, m, outcome, f, key, value, length, null, table, of_key, of_value):  # type: ignore[no-untyped-def]
+def _version_read(t, m, outcome, f, key, value, length, null, table, of_key, of_value):  # type: ignore[no-untyped-def]
     """Return the version that micro-op m read; UNREAD for a write, or for a null in a transaction that is not ok."""
     if f[m] == WRITE or (length[m] == NULL_LENGTH and outcome[t] != OK):
         return UNREAD
     if length[m] == NULL_LENGTH or value[m] == null:
         return len(of_key) + key[m]
-    return table[slot(table, key[m], value[m], of_key, of_value)]
+    return table[find_slot(table, key[m], value[m], of_key, of_value)]
 
 
 @njit(cache=True, nogil=True)
-def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, committed, shown, rank):  # type: ignore[no-untyped-def]
+def mark_committed(outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, committed, shown, rank):  # type: ignore[no-untyped-def]
     """Fill `committed`, `shown` (the version that each micro-op read from another transaction) and `rank` (keys by first use).
 
     Return False if a read is not a register read.
@@ -58,7 +58,7 @@ def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_
         t = waiting[at]
         at += 1
         for m in range(first[t], first[t] + size[t]):
-            v = _shown(t, m, outcome, f, key, value, length, null, table, of_key, of_value)
+            v = _version_read(t, m, outcome, f, key, value, length, null, table, of_key, of_value)
             if 0 <= v < len(of_key) and of_txn[v] == t:
                 v = UNREAD
             shown[m] = v
@@ -70,7 +70,7 @@ def commit(outcome, first, size, f, key, value, length, null, table, of_key, of_
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _again(begin, m, key, shown):  # type: ignore[no-untyped-def]
+def _is_repeated_read(begin, m, key, shown):  # type: ignore[no-untyped-def]
     """Return whether the transaction had already read the same version before micro-op m."""
     found = False
     for i in range(begin, m):
@@ -79,7 +79,7 @@ def _again(begin, m, key, shown):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, met_at, rank):  # type: ignore[no-untyped-def]
+def fill_readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, met_at, rank):  # type: ignore[no-untyped-def]
     """Fill `reader` with each version's readers, starting at reader_at[version].
 
     Also fill `met` with each key's written versions in order of their first read, starting at met_at[rank of the key]. This is a counting
@@ -89,7 +89,7 @@ def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, 
     for t in range(len(first)):
         if committed[t]:
             for m in range(first[t], first[t] + size[t]):
-                if shown[m] >= 0 and not _again(first[t], m, key, shown):
+                if shown[m] >= 0 and not _is_repeated_read(first[t], m, key, shown):
                     met_at[rank[key[m]] + 1] += shown[m] < writes and reader_at[shown[m] + 1] == 0
                     reader_at[shown[m] + 1] += 1
     for v in range(len(reader_at) - 1):
@@ -101,7 +101,7 @@ def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, 
         if committed[t]:
             for m in range(first[t], first[t] + size[t]):
                 v = shown[m]
-                if v >= 0 and not _again(first[t], m, key, shown):
+                if v >= 0 and not _is_repeated_read(first[t], m, key, shown):
                     if v < writes and at[v] == reader_at[v]:
                         met[next_[rank[key[m]]]] = v
                         next_[rank[key[m]]] += 1
@@ -110,7 +110,7 @@ def readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, 
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _is_odd(begin, end, known, f, key, value, length, null):  # type: ignore[no-untyped-def]
+def _contradicts_itself(begin, end, known, f, key, value, length, null):  # type: ignore[no-untyped-def]
     """Return whether a read differs from the transaction's previous access to the key, or returns one of its later writes.
 
     Reads of null count only if `known` is set.
@@ -131,7 +131,7 @@ def _is_odd(begin, end, known, f, key, value, length, null):  # type: ignore[no-
 
 
 @njit(cache=True, nogil=True)
-def sift(outcome, first, size, f, key, value, length, null, committed, shown, of_txn, final, odd, strange):  # type: ignore[no-untyped-def]
+def mark_suspects(outcome, first, size, f, key, value, length, null, committed, shown, of_txn, final, odd, strange):  # type: ignore[no-untyped-def]
     """Mark in `odd` the transactions that the plain rules must check for internal anomalies.
 
     Store (transaction, micro-op) in `strange` for each read of a value that was never written, was aborted, or was not its writer's last.
@@ -142,7 +142,7 @@ def sift(outcome, first, size, f, key, value, length, null, committed, shown, of
         if not committed[t]:
             continue
         begin, end = first[t], first[t] + size[t]
-        odd[t] = size[t] > WIDE or _is_odd(begin, end, outcome[t] == OK, f, key, value, length, null)
+        odd[t] = size[t] > MAX_MOPS or _contradicts_itself(begin, end, outcome[t] == OK, f, key, value, length, null)
         for m in range(begin, end):
             v = shown[m]
             if v == NEVER_WRITTEN or (0 <= v < len(of_txn) and (not final[v] or outcome[of_txn[v]] == FAIL)):
@@ -152,7 +152,7 @@ def sift(outcome, first, size, f, key, value, length, null, committed, shown, of
 
 
 @njit(cache=True, nogil=True)
-def before_writing(first, size, f, key, of_key, of_txn, kept, shown, before):  # type: ignore[no-untyped-def]
+def fill_read_before_write(first, size, f, key, of_key, of_txn, kept, shown, before):  # type: ignore[no-untyped-def]
     """Fill `before` with the version that each committed final write's transaction first read from that key, or UNREAD."""
     for v in range(len(of_txn)):
         before[v] = UNREAD
@@ -165,7 +165,7 @@ def before_writing(first, size, f, key, of_key, of_txn, kept, shown, before):  #
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _note(found, recorded, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
+def _record_edge(found, recorded, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
     """Record the edge s -> t if `found` has room, and return the number of edges, stored or not.
 
     If `component` is empty, edges that real time implies are skipped. Otherwise edges between components are skipped.
@@ -180,7 +180,7 @@ def _note(found, recorded, call, ret, component, s, t, kind, graph, by, after, e
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _replaced(found, recorded, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
+def _record_claim_edges(found, recorded, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
     """Record the ww and rw edges of the claim that version `earlier` precedes `after`.
 
     If the writer had read the earlier version, the ww edge is left out, because it is already there as wr.
@@ -188,15 +188,15 @@ def _replaced(found, recorded, times, of_txn, read_by, graph, by, after, earlier
     call, ret, component = times
     reader_at, reader = read_by
     t = of_txn[after]
-    if by != OWN:
-        recorded = _note(found, recorded, call, ret, component, of_txn[earlier], t, WW, graph, by, after, earlier)
+    if by != READ_BEFORE_WRITE:
+        recorded = _record_edge(found, recorded, call, ret, component, of_txn[earlier], t, WW, graph, by, after, earlier)
     for at in range(reader_at[earlier], reader_at[earlier + 1]):
-        recorded = _note(found, recorded, call, ret, component, reader[at], t, RW, graph, by, after, earlier)
+        recorded = _record_edge(found, recorded, call, ret, component, reader[at], t, RW, graph, by, after, earlier)
     return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _from_start(found, recorded, times, of_txn, read_by, start, candidates, count, most, near):  # type: ignore[no-untyped-def]
+def _record_initial_edges(found, recorded, times, of_txn, read_by, start, candidates, count, most, near):  # type: ignore[no-untyped-def]
     """Record rw edges from the readers of null to the writers of the first `count` versions in `candidates`.
 
     With more than `most` pairs, each reader gets only the first `near` writers and those around it, as in dependencies.py.
@@ -218,14 +218,14 @@ def _from_start(found, recorded, times, of_txn, read_by, start, candidates, coun
                     upper = middle
             head_end, window_start, end = min(count, near), max(near, place - near), min(count, place + near)
         for i in range(head_end):
-            recorded = _note(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+            recorded = _record_edge(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
         for i in range(window_start, end):
-            recorded = _note(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+            recorded = _record_edge(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
     return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _in_real_time(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
+def _record_realtime_edges(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
     """Record the edges between versions whose writers follow each other directly in real time, like `successive` in orders.py.
 
     Pairs within one process were recorded earlier.
@@ -247,12 +247,12 @@ def _in_real_time(found, recorded, times, of_txn, read_by, finals, by_return, be
             newest[kept] = ended
             count = kept + 1
         for i in range(count):
-            recorded = _replaced(found, recorded, times, of_txn, read_by, REALTIME, LATER, after, newest[i])
+            recorded = _record_claim_edges(found, recorded, times, of_txn, read_by, REALTIME, LATER, after, newest[i])
     return recorded
 
 
 @njit(cache=True, nogil=True)
-def edges(  # type: ignore[no-untyped-def]
+def collect_edges(  # type: ignore[no-untyped-def]
     times, outcome, process, of_txn, kept, before, read_by, met, met_at, finals, by_return, final_at, starts, most, near, found,
 ):  # fmt: skip
     """Write all edges, or those inside components, to `found` and return their number. If it exceeds len(found), call again.
@@ -275,31 +275,31 @@ def edges(  # type: ignore[no-untyped-def]
         for at in range(met_at[k], met_at[k + 1]):
             v = met[at]
             for place in range(reader_at[v], reader_at[v + 1]):  # wr; also from a failed writer, which is on no cycle
-                recorded = _note(found, recorded, call, ret, component, of_txn[v], reader[place], WR, ALWAYS, INITIAL, v, -1)
+                recorded = _record_edge(found, recorded, call, ret, component, of_txn[v], reader[place], WR, ALWAYS, INITIAL, v, -1)
         # A version follows the one that its writer read. The others are only known to follow null.
         count = 0
         for at in range(begin, end):
             v = finals[at]
             if 0 <= before[v] < len(of_txn) and kept[before[v]]:
-                recorded = _replaced(found, recorded, times, of_txn, read_by, ALWAYS, OWN, v, before[v])
+                recorded = _record_claim_edges(found, recorded, times, of_txn, read_by, ALWAYS, READ_BEFORE_WRITE, v, before[v])
             else:
                 candidates[count] = v
                 count += 1
         # Then the edges from null, from process order and from real time.
-        recorded = _from_start(found, recorded, times, of_txn, read_by, starts[k], candidates, count, most, near)
+        recorded = _record_initial_edges(found, recorded, times, of_txn, read_by, starts[k], candidates, count, most, near)
         for at in range(begin, end):
             v = finals[at]
             session = process[of_txn[v]]
             if stamp[session] == k:
-                recorded = _replaced(found, recorded, times, of_txn, read_by, PROCESS, LATER, v, last[session])
+                recorded = _record_claim_edges(found, recorded, times, of_txn, read_by, PROCESS, LATER, v, last[session])
             if outcome[of_txn[v]] == OK:
                 last[session], stamp[session] = v, k
-        recorded = _in_real_time(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest)
+        recorded = _record_realtime_edges(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest)
     return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _own(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
+def _wrote_key(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
     """Return whether transaction a wrote key k."""
     found = False
     for m in range(first[a], first[a] + size[a]):
@@ -308,7 +308,7 @@ def _own(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def sights(first, size, f, key, committed, shown, of_txn, found):  # type: ignore[no-untyped-def]
+def collect_partial_views(first, size, f, key, committed, shown, of_txn, found):  # type: ignore[no-untyped-def]
     """Find each reader that saw a transaction, yet read another version of a key that this transaction wrote (fractured.py).
 
     A row of `found` is (the transaction seen, the writer of the other version or -1 for null, the reader, the micro-op that saw the
@@ -325,7 +325,7 @@ def sights(first, size, f, key, committed, shown, of_txn, found):  # type: ignor
             a = of_txn[shown[i]]
             for j in range(first[t], first[t] + size[t]):
                 v = shown[j]
-                if v < 0 or (v < writes and of_txn[v] == a) or not _own(a, key[j], first, size, f, key):
+                if v < 0 or (v < writes and of_txn[v] == a) or not _wrote_key(a, key[j], first, size, f, key):
                     continue
                 if recorded < len(found):
                     found[recorded, 0], found[recorded, 2], found[recorded, 3], found[recorded, 4] = a, t, i, j

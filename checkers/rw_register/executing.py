@@ -32,7 +32,7 @@ from __future__ import annotations
 
 # mypy: disable-error-code="no-untyped-def, no-untyped-call"
 
-ATTEMPTS, SETTLED = 400, 100  # attempts at one dead end; the count resets this many transactions past it
+MAX_ATTEMPTS, RESET_DISTANCE = 400, 100  # attempts at one dead end; the count resets this many transactions past it
 
 
 def execute(
@@ -57,14 +57,14 @@ def execute(
             if steps < 0:
                 return -1
             txn = stack[depth - 1]
-            needed, current_version = prerequisite(
+            needed, current_version = find_prerequisite(
                 txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now,
                 waiting, head, note, noted, following,
             )  # fmt: skip
             if needed == -1:
-                run(txn, count, found, place, state, write_at, write, key, now, was)
+                apply_txn(txn, count, found, place, state, write_at, write, key, now, was)
                 count += 1
-                attempt = 0 if count > farthest + SETTLED else attempt
+                attempt = 0 if count > farthest + RESET_DISTANCE else attempt
                 depth -= 1
                 continue
             soft[depth - 1] = current_version
@@ -76,16 +76,16 @@ def execute(
                 continue
             # A dead end: choose a soft dependency to reverse.
             tries += 1
-            chosen = -1 if needed < 0 else wrong_turn(
+            chosen = -1 if needed < 0 else choose_reversal(
                 needed, state, stack, soft, depth, starts, writer, place, read_at, read, write_at, write, key, first, last, note, noted,
                 following, waits, attempt, tries * 7919 + attempt,
             )  # fmt: skip
             if chosen < 0:
                 attempt += 1
                 farthest = max(farthest, count)
-            if needed < 0 or notes == len(noted) or attempt > ATTEMPTS:
+            if needed < 0 or notes == len(noted) or attempt > MAX_ATTEMPTS:
                 return -1
-            notes, until = mend(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt)
+            notes, until = revise_constraints(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt)
             # Clear the stack and undo the executions from `until` on. Resume at the earliest transaction that was undone.
             for one in range(depth):
                 state[stack[one]] = 0
@@ -94,11 +94,11 @@ def execute(
             while count > until:
                 count -= 1
                 at = min(at, due_place[found[count]])
-                take_back(found[count], read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was)
+                undo_txn(found[count], read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was)
     return count
 
 
-def run(txn, count, found, place, state, write_at, write, key, now, was):
+def apply_txn(txn, count, found, place, state, write_at, write, key, now, was):
     """Append the transaction to the order and apply its writes."""
     state[txn] = 2
     found[count] = txn
@@ -108,7 +108,7 @@ def run(txn, count, found, place, state, write_at, write, key, now, was):
         now[key[write[at]]] = write[at]
 
 
-def mend(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt):
+def revise_constraints(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt):
     """Record the reverse of the chosen soft dependency. Return the number of constraints and how many executed transactions to keep.
 
     If none was chosen, the latest constraints contradict each other. Some recent ones are then dropped, how many depending on `attempt`, so
@@ -157,7 +157,7 @@ def places(due, rank, starts, due_place, rank_place, now):
         now[key_number] = starts + key_number
 
 
-def wrong_turn(
+def choose_reversal(
     needed,
     state,
     stack,
@@ -200,7 +200,7 @@ def wrong_turn(
         forced = False
         for w in range(write_at[stack[at]], write_at[stack[at] + 1]):
             forced = forced or (key[write[w]] == key[soft[at]] and first[soft[at]] < last[write[w]])
-        if not forced and not depends(stack[at], late, starts, writer, read_at, read, note, noted, following, waits):
+        if not forced and not depends_on(stack[at], late, starts, writer, read_at, read, note, noted, following, waits):
             possible += 1
             drawn = (drawn * 1103515245 + 12345) & 0x7FFFFFFF
             if attempt == 0 or (drawn >> 8) % possible == 0:  # reservoir sampling
@@ -208,7 +208,7 @@ def wrong_turn(
     return chosen
 
 
-def depends(txn, other, starts, writer, read_at, read, note, noted, following, waits):
+def depends_on(txn, other, starts, writer, read_at, read, note, noted, following, waits):
     """Return whether a bounded search finds that `txn` must follow `other`, by its reads or by constraints."""
     waits[0] = txn
     at, end = 0, 1
@@ -231,7 +231,7 @@ def depends(txn, other, starts, writer, read_at, read, note, noted, following, w
     return False
 
 
-def take_back(txn, read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was):
+def undo_txn(txn, read_at, read, write_at, write, reader_at, key, rank_place, state, now, waiting, head, was):
     """Undo the execution of a transaction."""
     state[txn] = 0
     for at in range(write_at[txn], write_at[txn + 1]):
@@ -242,7 +242,7 @@ def take_back(txn, read_at, read, write_at, write, reader_at, key, rank_place, s
         waiting[read[at]] = reader_at[read[at]]
 
 
-def prerequisite(
+def find_prerequisite(
     txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now, waiting,
     head, note, noted, following,
 ):  # fmt: skip

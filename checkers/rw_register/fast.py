@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.rw_register.serial_order import PLAIN, Loops, Steps, explains, serial_order, steps_of
+from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, Loops, OrderProblem, is_valid_order, find_serial_order, build_order_problem
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 
-LARGE = 20_000  # below this, plain Python takes under a second, as long as loading the compiled code
+MIN_TXNS_TO_COMPILE = 20_000  # below this, plain Python takes under a second, as long as loading the compiled code
 
 
 def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
@@ -20,26 +20,26 @@ def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
     A slack is a number of positions in the history. An order that only nearly respects real time is still a serial order, and few
     serializable systems deviate far from real time.
     """
-    steps = steps_of(txns)
+    steps = build_order_problem(txns)
     if steps is None:
         return False
-    loops = PLAIN
-    if len(txns) > LARGE:
+    loops = PLAIN_LOOPS
+    if len(txns) > MIN_TXNS_TO_COMPILE:
         try:
-            from splitbrain.checkers.rw_register.compiled import as_arrays, compiled
+            from splitbrain.checkers.rw_register.compiled import problem_to_arrays, load_compiled_loops
 
-            loops, steps = compiled(), as_arrays(steps)
+            loops, steps = load_compiled_loops(), problem_to_arrays(steps)
         except RuntimeError:
             pass
-    return has_order(steps, loops, slacks)
+    return has_order_within_slack(steps, loops, slacks)
 
 
-def has_order(steps: Steps, loops: Loops, slacks: Sequence[int]) -> bool:
+def has_order_within_slack(steps: OrderProblem, loops: Loops, slacks: Sequence[int]) -> bool:
     """Do the same as `has_serial_order` for a prepared problem."""
-    return any(_explained(_loosened(steps, slack), loops) for slack in slacks)
+    return any(_has_valid_order(_widen_intervals(steps, slack), loops) for slack in slacks)
 
 
-def _loosened(steps: Steps, slack: int) -> Steps:
+def _widen_intervals(steps: OrderProblem, slack: int) -> OrderProblem:
     """Return a copy in which each transaction may take effect up to `slack` positions before its invocation or after its completion."""
     ranked, first, last = steps.rank.copy(), steps.first.copy(), steps.last.copy()
     if not slack:
@@ -52,9 +52,9 @@ def _loosened(steps: Steps, slack: int) -> Steps:
     return steps._replace(call=call, ret=ret, rank=ranked, first=first, last=last)
 
 
-def _explained(steps: Steps, loops: Loops) -> bool:
+def _has_valid_order(steps: OrderProblem, loops: Loops) -> bool:
     """Return whether something was read and a serial order explains all reads."""
     if not len(steps.read):
         return False
-    order = serial_order(steps, loops)
-    return order is not None and explains(steps, order, loops)
+    order = find_serial_order(steps, loops)
+    return order is not None and is_valid_order(steps, order, loops)

@@ -19,12 +19,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.rw_register.dependencies import Edges, Why
+from splitbrain.checkers.rw_register.dependencies import Edges, Dependency
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.components import cyclic_components
-from splitbrain.checkers.transactions.cycles import shortest_loop
-from splitbrain.checkers.transactions.edges import RW, WR, WW, group
-from splitbrain.checkers.transactions.region import Region
+from splitbrain.checkers.transactions.cycles import find_shortest_ww_wr_cycle
+from splitbrain.checkers.transactions.edges import RW, WR, WW, group_by_source
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 
 
@@ -39,16 +39,16 @@ class Demand(NamedTuple):
     shown: Hashable
 
 
-class Fracture(NamedTuple):
+class FracturedRead(NamedTuple):
     """A fractured read as a cycle of (from, evidence, to).
 
     It consists either of wr edges, ww edges and at least one demand, or of a wr edge and an rw edge from a read of null.
     """
 
-    steps: list[tuple[Txn, Why | Demand, Txn]]
+    steps: list[tuple[Txn, Dependency | Demand, Txn]]
 
 
-class Sight(NamedTuple):
+class ObservedWrite(NamedTuple):
     """A read that shows one transaction's write to another transaction."""
 
     writer: Txn
@@ -56,22 +56,22 @@ class Sight(NamedTuple):
     value: Hashable
 
 
-def fractures(versions: Versions, always: Edges) -> list[Fracture]:
+def find_fractured_reads(versions: Versions, always: Edges) -> list[FracturedRead]:
     """Return the fractured reads: those with a read of null, one per reader, and then a shortest cycle for each component."""
-    wrote = _written(versions)
-    found: list[Fracture] = []
-    order: dict[tuple[int, int], Why | Demand] = {pair: evidence for pair, evidence in always.items() if evidence.kind != RW}
-    for number, seen in _sights(versions).items():
+    wrote = _collect_final_writes(versions)
+    found: list[FracturedRead] = []
+    order: dict[tuple[int, int], Dependency | Demand] = {pair: evidence for pair, evidence in always.items() if evidence.kind != RW}
+    for number, seen in _find_observed_writes(versions).items():
         reader = versions.txns[number]
-        read = _reads(versions, reader)
-        null_fracture: Fracture | None = None
+        read = _list_external_reads(versions, reader)
+        null_fracture: FracturedRead | None = None
         for observed in seen if len(read) > 1 else ():
             own = wrote.get(observed.writer.number, {})
             for key, value in read:
                 if key not in own:
                     continue
                 if value is None:
-                    null_fracture = null_fracture or torn_over_null(observed, reader, key, own[key])
+                    null_fracture = null_fracture or build_null_fracture(observed, reader, key, own[key])
                     continue
                 write = versions.keys[key].writes.get(value)
                 if write is not None and write.txn is not observed.writer and versions.committed[write.txn.number]:
@@ -82,22 +82,22 @@ def fractures(versions: Versions, always: Edges) -> list[Fracture]:
     following: list[list[int]] = [[] for _ in versions.txns]
     for source, target in order:
         following[source].append(target)
-    return found + broken_orders(versions.txns, order, cyclic_components(following, len(versions.txns)))
+    return found + find_demand_cycles(versions.txns, order, cyclic_components(following, len(versions.txns)))
 
 
-def _sights(versions: Versions) -> dict[int, list[Sight]]:
+def _find_observed_writes(versions: Versions) -> dict[int, list[ObservedWrite]]:
     """Map each reader to the committed transactions that it read from, each with the first such read."""
-    sights: dict[int, dict[int, Sight]] = {}
+    sights: dict[int, dict[int, ObservedWrite]] = {}
     for key in versions.keys.values():
         for reading in key.readings:
             write = key.writes.get(reading.value) if reading.value is not None else None
             if write is not None and versions.committed[write.txn.number]:
                 seen = sights.setdefault(reading.txn.number, {})
-                seen.setdefault(write.txn.number, Sight(write.txn, key.name, reading.value))
+                seen.setdefault(write.txn.number, ObservedWrite(write.txn, key.name, reading.value))
     return {reader: [seen[writer] for writer in sorted(seen)] for reader, seen in sorted(sights.items())}
 
 
-def _written(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
+def _collect_final_writes(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
     """Map each committed transaction to its final value for each key that it wrote."""
     wrote: dict[int, dict[Hashable, Hashable]] = {}
     for key in versions.keys.values():
@@ -106,7 +106,7 @@ def _written(versions: Versions) -> dict[int, dict[Hashable, Hashable]]:
     return wrote
 
 
-def _reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
+def _list_external_reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
     """Return the (key, value) pairs that a transaction read from other transactions, including reads of null."""
     found: list[tuple[Hashable, Hashable]] = []
     for mop in reader.mops:
@@ -117,26 +117,26 @@ def _reads(versions: Versions, reader: Txn) -> list[tuple[Hashable, Hashable]]:
     return list(dict.fromkeys(found))
 
 
-def torn_over_null(sight: Sight, reader: Txn, key: Hashable, value: Hashable) -> Fracture:
+def build_null_fracture(sight: ObservedWrite, reader: Txn, key: Hashable, value: Hashable) -> FracturedRead:
     """Return the fractured read of a reader that saw a transaction, yet read null from a key to which it had written `value`."""
-    return Fracture(
+    return FracturedRead(
         [
-            (sight.writer, Why(WR, sight.key, sight.value), reader),
-            (reader, Why(RW, key, value), sight.writer),
+            (sight.writer, Dependency(WR, sight.key, sight.value), reader),
+            (reader, Dependency(RW, key, value), sight.writer),
         ]
     )
 
 
-def broken_orders(txns: Sequence[Txn], order: Mapping[tuple[int, int], Why | Demand], groups: Sequence[Sequence[int]]) -> list[Fracture]:
+def find_demand_cycles(txns: Sequence[Txn], order: Mapping[tuple[int, int], Dependency | Demand], groups: Sequence[Sequence[int]]) -> list[FracturedRead]:
     """Return a shortest cycle for each of these components of `order`, if that cycle contains a demand."""
-    found: list[Fracture] = []
-    grouped = group(order, {member for members in groups for member in members})
+    found: list[FracturedRead] = []
+    grouped = group_by_source(order, {member for members in groups for member in members})
     for members in groups:
-        path = shortest_loop(Region(txns, members, grouped, range(len(txns))))
+        path = find_shortest_ww_wr_cycle(ComponentGraph(txns, members, grouped, range(len(txns))))
         assert path is not None
         first = path.index(min(path))
         steps = [(members[source], members[target]) for source, _, target in path[first:] + path[:first]]
         explained_steps = [(txns[source], order[source, target], txns[target]) for source, target in steps]
         if any(isinstance(evidence, Demand) for _, evidence, _ in explained_steps):
-            found.append(Fracture(explained_steps))
+            found.append(FracturedRead(explained_steps))
     return found

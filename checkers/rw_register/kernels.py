@@ -23,7 +23,7 @@ NULL_LENGTH, SCALAR = -1, -2  # the `length` of a read that returned null, and o
 
 
 @njit(cache=True, nogil=True)
-def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
+def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
     """Return the slot of `table` that holds (key, value), or the free slot where it belongs."""
     mask = len(table) - 1
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value) * np.uint64(0xC2B2AE3D27D4EB4F))
@@ -34,14 +34,14 @@ def slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def note_writes(outcome, first, size, f, key, value, null, table, of_key, of_value, of_txn, final, last, stamp):  # type: ignore[no-untyped-def]
+def index_writes(outcome, first, size, f, key, value, null, table, of_key, of_value, of_txn, final, last, stamp):  # type: ignore[no-untyped-def]
     """Number all writes and fill `table`. Return False if a value is written twice to a key, or null is written."""
     count = 0
     for txn in range(len(outcome)):
         for at in range(first[txn], first[txn] + size[txn]):
             if f[at] != WRITE:
                 continue
-            place = slot(table, key[at], value[at], of_key, of_value)
+            place = find_slot(table, key[at], value[at], of_key, of_value)
             if table[place] >= 0 or value[at] == null:
                 return False
             key_number = key[at]
@@ -55,7 +55,7 @@ def note_writes(outcome, first, size, f, key, value, null, table, of_key, of_val
 
 
 @njit(cache=True, nogil=True)
-def note_reads(  # type: ignore[no-untyped-def]
+def resolve_reads(  # type: ignore[no-untyped-def]
     outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, final, state, stamp, committed, read_at, read,
 ):  # fmt: skip
     """Fill `read` and `read_at` with the versions that ok transactions read from others, and mark their writers as committed.
@@ -83,7 +83,7 @@ def note_reads(  # type: ignore[no-untyped-def]
                     continue
                 version = writes + key_number
                 if seen_value != null:
-                    version = table[slot(table, key_number, seen_value, of_key, of_value)]
+                    version = table[find_slot(table, key_number, seen_value, of_key, of_value)]
                     if version < 0 or not final[version] or of_txn[version] == txn or outcome[of_txn[version]] == FAIL:
                         return False
                     committed[of_txn[version]] = True
@@ -101,7 +101,7 @@ def note_reads(  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_at, reader, write_at, write, first, last, chain, never):  # type: ignore[no-untyped-def]
+def fill_problem(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_at, reader, write_at, write, first, last, chain, never):  # type: ignore[no-untyped-def]
     """Fill the remaining arrays of `Steps` in serial_order.py, except `rank`. Return the number of entries in `write`."""
     writes = len(of_txn)
     for version in range(len(key)):
@@ -131,10 +131,10 @@ def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_
             for w in range(write_at[txn], write_at[txn + 1]):
                 # A transaction that reads a version and writes the key continues that version's chain.
                 if key[write[w]] == key[version]:
-                    chain[head(chain, write[w])] = head(chain, version)
+                    chain[find_chain_root(chain, write[w])] = find_chain_root(chain, version)
     for version in range(len(key)):
         # Gather `first` and `last` at each chain's representative; the next loop copies them to all members.
-        root = head(chain, version)
+        root = find_chain_root(chain, version)
         chain[version] = root
         first[root], last[root] = min(first[root], first[version]), max(last[root], last[version])
     for version in range(len(key)):
@@ -143,7 +143,7 @@ def arrange(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_
 
 
 @njit(cache=True, nogil=True)
-def head(chain, version):  # type: ignore[no-untyped-def]
+def find_chain_root(chain, version):  # type: ignore[no-untyped-def]
     """Return the representative of the version's chain (union-find with path compression)."""
     while chain[version] != version:
         chain[version] = chain[chain[version]]

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.rw_register.invalid import judge_columns
-from splitbrain.checkers.rw_register.serial_order import Steps, attempt, explains
+from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
+from splitbrain.checkers.rw_register.serial_order import OrderProblem, search_serial_order, is_valid_order
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
 
-class Tried(NamedTuple):
+class OrderAttempt(NamedTuple):
     """The result of looking for a serial order.
 
     facts  the verdict's facts if an order was found, else None
@@ -23,39 +23,39 @@ class Tried(NamedTuple):
     """
 
     facts: dict[str, Any] | None = None
-    steps: Steps | None = None
+    steps: OrderProblem | None = None
     ended: tuple[int, int] = (0, 0)
 
 
-def evident(history: History) -> dict[str, Any] | None:
+def facts_if_serial(history: History) -> dict[str, Any] | None:
     """Return the facts of a history that was read as columns if it has a serial order, else None."""
-    return tried(history).facts
+    return try_serial_order(history).facts
 
 
-def tried(history: History) -> Tried:
+def try_serial_order(history: History) -> OrderAttempt:
     """Look for a serial order of a large history that was read as columns."""
     columns = history.txns
     if columns is None:
-        return Tried()
+        return OrderAttempt()
     try:
-        from splitbrain.checkers.rw_register.arrays import steps_from
-        from splitbrain.checkers.rw_register.compiled import compiled
+        from splitbrain.checkers.rw_register.arrays import build_problem_from_columns
+        from splitbrain.checkers.rw_register.compiled import load_compiled_loops
 
-        loops = compiled()
+        loops = load_compiled_loops()
     except RuntimeError:  # no writable folder for compiled code
-        return Tried()
-    steps = steps_from(columns)
+        return OrderAttempt()
+    steps = build_problem_from_columns(columns)
     if steps is None or not len(steps.read):
-        return Tried()
-    order, ended = attempt(steps, loops)
-    if order is None or not explains(steps, order, loops):
-        return Tried(None, steps, ended)
+        return OrderAttempt()
+    order, ended = search_serial_order(steps, loops)
+    if order is None or not is_valid_order(steps, order, loops):
+        return OrderAttempt(None, steps, ended)
     count, ok, fail = len(columns.call), int((columns.outcome == 1).sum()), int((columns.outcome == 2).sum())
     facts = {"txns": count, "ok": ok, "fail": fail, "info": count - ok - fail, "keys": len(columns.key_texts[0])}
-    return Tried(facts, steps)
+    return OrderAttempt(facts, steps)
 
 
-def refuted(history: History, expected: str, before: Tried) -> Verdict | None:
+def find_array_anomalies(history: History, expected: str, before: OrderAttempt) -> Verdict | None:
     """Return the verdict for a history in columns that has no serial order, or None if it needs the plain rules.
 
     `before` is the result of the failed search for an order.
@@ -63,25 +63,25 @@ def refuted(history: History, expected: str, before: Tried) -> Verdict | None:
     if history.txns is None:
         return None
     try:
-        return judge_columns(history.txns, expected, before.steps, before.ended)
+        return check_register_columns(history.txns, expected, before.steps, before.ended)
     except RuntimeError:  # no writable folder for compiled code
         return None
 
 
-def prepare() -> None:
+def compile_if_missing() -> None:
     """Compile the kernels if they are not cached, after announcing that this takes a while."""
     try:
-        from splitbrain.checkers.rw_register.kernels import note_writes
-        from splitbrain.harness.compiled.kernels import announce
+        from splitbrain.checkers.rw_register.kernels import index_writes
+        from splitbrain.harness.compiled.kernels import announce_compilation
     except RuntimeError:
         return
-    if announce(note_writes, "judging a large history of registers"):
+    if announce_compilation(index_writes, "judging a large history of registers"):
         compile_all()
 
 
 def compile_all() -> None:
     """Compile the kernels by checking two small histories, one valid and one with a lost update."""
-    from splitbrain.harness.history.txn_columns import read_txn_columns
+    from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 
     line = '{"index":%d,"time":0,"process":%d,"type":"%s","f":"txn","value":[["r",1,%s],["w",1,%d]]}\n'
     for seen in ("1", "null"):
@@ -90,5 +90,5 @@ def compile_all() -> None:
         assert columns is not None, "the small history is of the usual kind"
         history = History([])
         history.txns = columns
-        assert (evident(history) is None) == (seen == "null"), "only the first is valid"
-    assert columns is not None and judge_columns(columns, "serializable", few=0) is not None, "the second is refuted"
+        assert (facts_if_serial(history) is None) == (seen == "null"), "only the first is valid"
+    assert columns is not None and check_register_columns(columns, "serializable", few=0) is not None, "the second is refuted"

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from splitbrain.checkers.rw_register.versions import Key, Versions, external_read, external_write
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn
-from splitbrain.harness.op import FAIL
+from splitbrain.harness.core.op import FAIL
 
 
 class Finding(NamedTuple):
@@ -33,31 +33,31 @@ class Finding(NamedTuple):
     expected: Hashable = None
 
 
-def phenomena(versions: Versions) -> list[Finding]:
+def find_phenomena(versions: Versions) -> list[Finding]:
     """Return all anomalies without a cycle, by transaction and by key in history order."""
     found: list[Finding] = []
     for txn in versions.txns:
         if versions.committed[txn.number]:
-            found += of_transaction(txn)
+            found += find_txn_phenomena(txn)
     for key in versions.keys.values():
-        found += of_key(key)
+        found += find_key_phenomena(key)
     return found
 
 
-def of_transaction(txn: Txn) -> Iterator[Finding]:
+def find_txn_phenomena(txn: Txn) -> Iterator[Finding]:
     """Yield the anomalies within one committed transaction."""
-    yield from _internal(txn)
-    yield from _future_reads(txn)
+    yield from _find_internal(txn)
+    yield from _find_future_reads(txn)
 
 
-def of_key(key: Key) -> Iterator[Finding]:
+def find_key_phenomena(key: Key) -> Iterator[Finding]:
     """Yield the anomalies in one key's versions and their readers."""
-    yield from _strange_values(key)
-    yield from _dirty_updates(key)
-    yield from _lost_updates(key)
+    yield from _find_uncommitted_reads(key)
+    yield from _find_dirty_updates(key)
+    yield from _find_lost_updates(key)
 
 
-def _internal(txn: Txn) -> Iterator[Finding]:
+def _find_internal(txn: Txn) -> Iterator[Finding]:
     """Replay the transaction and yield the first mismatch for each key."""
     known: dict[Hashable, Hashable] = {}
     reported: set[Hashable] = set()
@@ -70,7 +70,7 @@ def _internal(txn: Txn) -> Iterator[Finding]:
         known[mop.key] = mop.value
 
 
-def _future_reads(txn: Txn) -> Iterator[Finding]:
+def _find_future_reads(txn: Txn) -> Iterator[Finding]:
     later: set[tuple[Hashable, Hashable]] = set()
     reported: set[tuple[Hashable, Hashable]] = set()
     for mop in reversed(txn.mops):
@@ -81,7 +81,7 @@ def _future_reads(txn: Txn) -> Iterator[Finding]:
             yield Finding("future-read", (txn,), mop.key, mop.value)
 
 
-def _strange_values(key: Key) -> Iterator[Finding]:
+def _find_uncommitted_reads(key: Key) -> Iterator[Finding]:
     """Yield garbage-read, G1a and G1b findings, one for each value and reading transaction."""
     for value, readers in key.readers.items():
         write = key.writes.get(value)
@@ -96,21 +96,21 @@ def _strange_values(key: Key) -> Iterator[Finding]:
                 yield Finding("G1b", (write.txn, reader), key.name, value)
 
 
-def _updates(key: Key, value: Hashable) -> list[Txn]:
+def _find_updaters(key: Key, value: Hashable) -> list[Txn]:
     """Return the transactions that read this version and then wrote the key."""
     return [txn for txn in key.readers[value] if external_read(txn, key.name) == value and external_write(txn, key.name) is not UNSEEN]
 
 
-def _dirty_updates(key: Key) -> Iterator[Finding]:
+def _find_dirty_updates(key: Key) -> Iterator[Finding]:
     for value in key.readers:
         write = key.writes.get(value)
         if write is not None and write.txn.outcome == FAIL:
-            for txn in _updates(key, value):
+            for txn in _find_updaters(key, value):
                 yield Finding("dirty-update", (write.txn, txn), key.name, value)
 
 
-def _lost_updates(key: Key) -> Iterator[Finding]:
+def _find_lost_updates(key: Key) -> Iterator[Finding]:
     for value in key.readers:
-        updates = _updates(key, value)
+        updates = _find_updaters(key, value)
         if len(updates) > 1:
             yield Finding("lost-update", tuple(updates), key.name, value)

@@ -22,13 +22,13 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.rw_register import executing, windows
 from splitbrain.checkers.transactions.txns import NEVER, UNSEEN, WRITE, Txn
-from splitbrain.harness.op import FAIL, INFO, OK
+from splitbrain.harness.core.op import FAIL, INFO, OK
 
-ROUNDS, NARROWINGS = 5, 20  # both loops usually end after two or three iterations
+MAX_ROUNDS, MAX_NARROWINGS = 5, 20  # both loops usually end after two or three iterations
 FIRST_NARROWINGS = 3  # before the first attempt, which usually succeeds
 
 
-class Steps(NamedTuple):
+class OrderProblem(NamedTuple):
     """The input of the search, as lists or arrays. Versions are numbers: the writes, then the initial version of each key.
 
     call, ret          per transaction; ret is NEVER unless it was acknowledged
@@ -60,7 +60,7 @@ class Steps(NamedTuple):
     last: Any
 
 
-def steps_of(txns: Sequence[Txn]) -> Steps | None:
+def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
     """Return the input of the search, or None if a read has no possible writer or a value has several."""
     numbers: dict[tuple[Hashable, Hashable], int] = {}
     keys: dict[Hashable, int] = {}
@@ -82,7 +82,7 @@ def steps_of(txns: Sequence[Txn]) -> Steps | None:
     reads: list[list[int]] = [[] for _ in txns]
     for txn in txns:
         if txn.outcome == OK:
-            found = _external(txn, numbers, keys, writers, final)
+            found = _resolve_external_reads(txn, numbers, keys, writers, final)
             if found is None:
                 return None
             reads[txn.number] = found
@@ -93,10 +93,10 @@ def steps_of(txns: Sequence[Txn]) -> Steps | None:
         # The reads of a committed transaction with unknown outcome would count too, which this path does not support.
         if committed[txn.number] and txn.outcome == INFO and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops):
             return None
-    return _arranged(txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads)
+    return _assemble_problem(txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads)
 
 
-def _external(
+def _resolve_external_reads(
     txn: Txn, numbers: dict[tuple[Hashable, Hashable], int], keys: dict[Hashable, int], writers: Sequence[Txn], final: Sequence[bool]
 ) -> list[int] | None:
     """Return the versions that an acknowledged transaction read from others.
@@ -121,14 +121,14 @@ def _external(
     return found
 
 
-def _arranged(
+def _assemble_problem(
     txns: Sequence[Txn],
     numbers: dict[tuple[Hashable, Hashable], int],
     keys: dict[Hashable, int],
     kept: Sequence[bool],
     writers: Sequence[Txn],
     reads: Sequence[Sequence[int]],
-) -> Steps:
+) -> OrderProblem:
     count = len(writers) + len(keys)
     key, writer = [0] * count, [-1] * count
     writes: list[list[int]] = [[] for _ in txns]
@@ -150,7 +150,7 @@ def _arranged(
             readers[version].append(number)
             first[version] = min(first[version], txns[number].ret)
             last[version] = max(last[version], txns[number].call)
-    chain = _chains(reads, writes, key)
+    chain = _find_chains(reads, writes, key)
     for version, head in enumerate(chain):
         first[head], last[head] = min(first[head], first[version]), max(last[head], last[version])
     for version, head in enumerate(chain):
@@ -158,13 +158,13 @@ def _arranged(
     for versions in ranked:
         versions.sort(key=first.__getitem__)
     due = sorted((txn.number for txn in txns if txn.outcome == OK), key=lambda number: txns[number].ret)
-    return Steps(
+    return OrderProblem(
         [txn.call for txn in txns], [txn.ret if txn.outcome == OK else NEVER for txn in txns], due,
-        *_packed(reads), *_packed(writes), *_packed(readers), key, writer, chain, *_packed(ranked), first, last,
+        *_flatten(reads), *_flatten(writes), *_flatten(readers), key, writer, chain, *_flatten(ranked), first, last,
     )  # fmt: skip
 
 
-def _chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]], key: Sequence[int]) -> list[int]:
+def _find_chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]], key: Sequence[int]) -> list[int]:
     """Return the representative of each version's chain. A transaction that reads a version and writes the key writes the next one."""
     chain = list(range(len(key)))
 
@@ -182,7 +182,7 @@ def _chains(reads: Sequence[Sequence[int]], writes: Sequence[Sequence[int]], key
     return [head(version) for version in range(len(key))]
 
 
-def _packed(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
+def _flatten(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
     """Flatten the lists and return (offsets, items)."""
     at: list[int] = [0]
     flat: list[int] = []
@@ -209,7 +209,7 @@ class Loops(NamedTuple):
     sort: Callable[[Any, Any], Any]
 
 
-PLAIN = Loops(
+PLAIN_LOOPS = Loops(
     windows.tighten,
     windows.crossed,
     windows.infer,
@@ -222,12 +222,12 @@ PLAIN = Loops(
 )
 
 
-def serial_order(steps: Steps, loops: Loops = PLAIN) -> Any:
+def find_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> Any:
     """Return the transactions in a serial order, or None if none was found. The cost is nearly linear."""
-    return attempt(steps, loops)[0]
+    return search_serial_order(steps, loops)[0]
 
 
-def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
+def search_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> tuple[Any, tuple[int, int]]:
     """Return (a serial order or None, the positions in the history between which the search failed)."""
     txns, versions, keys = len(steps.call), len(steps.key), len(steps.rank_at) - 1
     starts, max_constraints, filled = versions - keys, 8 * txns + 100, loops.filled
@@ -237,8 +237,8 @@ def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
     ranked = (steps.chain, steps.rank_at, steps.rank, steps.first, steps.last, starts)
     note, noted, of, following = filled(txns, -1), filled(max_constraints, 0), filled(max_constraints, 0), filled(max_constraints, 0)
     notes = known = 0
-    for number in range(ROUNDS):
-        narrowings = NARROWINGS if number else FIRST_NARROWINGS
+    for number in range(MAX_ROUNDS):
+        narrowings = MAX_NARROWINGS if number else FIRST_NARROWINGS
         loops.tighten(low, high, *of_reads, *of_readers, steps.writer, *ranked, noted, of, notes, narrowings)
         if (txn := loops.crossed(low, high)) >= 0:
             return None, (int(high[txn]), int(low[txn]))
@@ -247,14 +247,14 @@ def attempt(steps: Steps, loops: Loops = PLAIN) -> tuple[Any, tuple[int, int]]:
         )
         converged = notes == known
         if converged or not number:  # the first windows are usually narrow enough
-            found = _executed(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
+            found = _execute_in_windows(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
             if found[0] is not None or converged:
                 return found
         known = notes
-    return _executed(steps, high, [note, noted, of, following], notes, loops)
+    return _execute_in_windows(steps, high, [note, noted, of, following], notes, loops)
 
 
-def _executed(steps: Steps, high: Any, known: Sequence[Any], notes: int, loops: Loops) -> tuple[Any, tuple[int, int]]:
+def _execute_in_windows(steps: OrderProblem, high: Any, known: Sequence[Any], notes: int, loops: Loops) -> tuple[Any, tuple[int, int]]:
     """Execute the transactions within these windows. Return (the order or None, where the search failed).
 
     `known` holds the four constraint arrays that windows.py describes.
@@ -276,7 +276,7 @@ def _executed(steps: Steps, high: Any, known: Sequence[Any], notes: int, loops: 
     return None, (last, last)
 
 
-def explains(steps: Steps, order: Any, loops: Loops = PLAIN) -> bool:
+def is_valid_order(steps: OrderProblem, order: Any, loops: Loops = PLAIN_LOOPS) -> bool:
     """Return whether the order has each acknowledged transaction once, within its interval, and every read sees the last write. O(n)."""
     keys = len(steps.rank_at) - 1
     starts = len(steps.key) - keys

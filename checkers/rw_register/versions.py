@@ -14,7 +14,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn
-from splitbrain.harness.op import INFO, OK
+from splitbrain.harness.core.op import INFO, OK
 
 
 class Write(NamedTuple):
@@ -32,7 +32,7 @@ class Reading(NamedTuple):
     value: Hashable
 
 
-class Repeat(NamedTuple):
+class RepeatedWrite(NamedTuple):
     """A value written twice to a key, by the transactions invoked at `first` and `second`. `first` is None for the initial null."""
 
     key: Hashable
@@ -80,7 +80,7 @@ class Versions:
     def __init__(self, txns: Sequence[Txn]) -> None:
         self.txns = txns
         self.keys: dict[Hashable, Key] = {}
-        self.repeated: Repeat | None = None
+        self.repeated: RepeatedWrite | None = None
         for txn in txns:
             self._record_writes(txn)
         self.committed = [txn.outcome == OK for txn in txns]
@@ -98,7 +98,7 @@ class Versions:
                 continue
             before = key.writes.get(mop.value)
             if self.repeated is None and (before is not None or mop.value is None):
-                self.repeated = Repeat(mop.key, mop.value, None if before is None else before.txn.call, txn.call)
+                self.repeated = RepeatedWrite(mop.key, mop.value, None if before is None else before.txn.call, txn.call)
             if mop.key in last:
                 key.writes[last[mop.key]] = Write(txn, False)
             last[mop.key] = mop.value

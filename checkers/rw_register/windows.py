@@ -20,7 +20,7 @@ from __future__ import annotations
 
 # mypy: disable-error-code="no-untyped-def, no-untyped-call"
 
-NEAR = 12  # how many earlier versions of a key each one is compared with; the rest follows from those
+MAX_LOOKBACK = 12  # how many earlier versions of a key each one is compared with; the rest follows from those
 
 
 def tighten(
@@ -32,13 +32,13 @@ def tighten(
     midpoint.
     """
     for _ in range(rounds):
-        changed = from_notes(low, high, noted, of, notes)
-        changed = from_reads(low, high, read_at, read, writer, starts) or changed
-        zones(low, high, reader_at, reader, writer, chain, first, last, starts)
+        changed = narrow_by_constraints(low, high, noted, of, notes)
+        changed = narrow_by_reads(low, high, read_at, read, writer, starts) or changed
+        update_chain_bounds(low, high, reader_at, reader, writer, chain, first, last, starts)
         for key_number in range(len(rank_at) - 1):
-            arrange(rank, rank_at[key_number], rank_at[key_number + 1], first, last)
+            sort_by_midpoint(rank, rank_at[key_number], rank_at[key_number + 1], first, last)
             changed = (
-                from_order(rank, rank_at[key_number], rank_at[key_number + 1], low, high, reader_at, reader, writer, chain, first, last)
+                narrow_by_version_order(rank, rank_at[key_number], rank_at[key_number + 1], low, high, reader_at, reader, writer, chain, first, last)
                 or changed
             )
         if not changed:
@@ -53,7 +53,7 @@ def crossed(low, high):
     return -1
 
 
-def from_reads(low, high, read_at, read, writer, starts):
+def narrow_by_reads(low, high, read_at, read, writer, starts):
     """Narrow the windows so that each reader follows its writer. Return whether anything changed."""
     changed = False
     for txn in range(len(low)):
@@ -70,7 +70,7 @@ def from_reads(low, high, read_at, read, writer, starts):
     return changed
 
 
-def zones(low, high, reader_at, reader, writer, chain, first, last, starts):
+def update_chain_bounds(low, high, reader_at, reader, writer, chain, first, last, starts):
     """Recompute `first` and `last` for each chain from the current windows of its writers and readers."""
     for version in range(len(first)):
         first[version] = 1 << 62
@@ -90,7 +90,7 @@ def zones(low, high, reader_at, reader, writer, chain, first, last, starts):
         last[version] = last[chain[version]]
 
 
-def arrange(rank, begin, end, first, last):
+def sort_by_midpoint(rank, begin, end, first, last):
     """Sort rank[begin:end] by the midpoints of the chains. The versions are nearly sorted, so insertion sort is fast."""
     for at in range(begin + 1, end):
         version = rank[at]
@@ -114,13 +114,13 @@ def by_first(rank, rank_at, first):
             rank[place] = version
 
 
-def from_order(rank, begin, end, low, high, reader_at, reader, writer, chain, first, last):
+def narrow_by_version_order(rank, begin, end, low, high, reader_at, reader, writer, chain, first, last):
     """Narrow the windows by the order of one key's chains. Return whether anything changed."""
     changed = False
     for at in range(begin + 1, end):
         later = rank[at]
         after = writer[later]
-        for place in range(at - 1, max(begin - 1, at - 1 - NEAR), -1):
+        for place in range(at - 1, max(begin - 1, at - 1 - MAX_LOOKBACK), -1):
             earlier = rank[place]
             # Chains cannot interleave. If part of one ends before part of another begins, all of it comes first.
             if chain[earlier] == chain[later] or first[earlier] >= last[later]:
@@ -152,27 +152,27 @@ def infer(
             later = rank[place]
             after = writer[later]
             matches = 0
-            for back in range(place - 1, max(begin - 1, place - 1 - NEAR), -1):
+            for back in range(place - 1, max(begin - 1, place - 1 - MAX_LOOKBACK), -1):
                 earlier = rank[back]
                 if chain[earlier] == chain[later] or first[earlier] >= last[later]:
                     continue
                 matches += 1
-                notes = must(writer[earlier], after, low, high, note, noted, of, following, notes)
+                notes = add_constraint(writer[earlier], after, low, high, note, noted, of, following, notes)
                 for one in range(reader_at[earlier], reader_at[earlier + 1]):
-                    notes = must(reader[one], after, low, high, note, noted, of, following, notes)
+                    notes = add_constraint(reader[one], after, low, high, note, noted, of, following, notes)
                 # The three nearest predecessors are enough for a good guess.
                 if matches == 3:
                     break
     for txn in range(len(low)):
         for place in range(read_at[txn], read_at[txn + 1]):
             if read[place] < starts:
-                notes = imply(
+                notes = propagate_constraint(
                     writer[read[place]], txn, low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note,
                     noted, of, following, notes,
                 )  # fmt: skip
     # Propagate each new constraint; those that it adds join the same queue.
     while at < notes:
-        notes = imply(
+        notes = propagate_constraint(
             noted[at], of[at], low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note, noted, of,
             following, notes,
         )  # fmt: skip
@@ -180,7 +180,7 @@ def infer(
     return notes
 
 
-def must(early, late, low, high, note, noted, of, following, notes):
+def add_constraint(early, late, low, high, note, noted, of, following, notes):
     """Add the constraint that `early` precedes `late`, unless it is known, follows from the windows or does not fit. Return the total."""
     if early == late or high[early] <= low[late] or notes >= len(noted):
         return notes
@@ -196,7 +196,7 @@ def must(early, late, low, high, note, noted, of, following, notes):
     return notes + 1
 
 
-def imply(
+def propagate_constraint(
     early, late, low, high, read_at, read, write_at, write, reader_at, reader, key, writer, starts, note, noted, of, following, notes,
 ):  # fmt: skip
     """Add the constraints that follow from `early` preceding `late`, and return the total."""
@@ -207,23 +207,23 @@ def imply(
         for place in range(read_at[late], read_at[late + 1]):
             version = read[place]
             if key[version] == key[early_version] and version != early_version and version < starts:
-                notes = must(early, writer[version], low, high, note, noted, of, following, notes)
+                notes = add_constraint(early, writer[version], low, high, note, noted, of, following, notes)
         for place in range(write_at[late], write_at[late + 1]):
             if key[write[place]] == key[early_version]:
                 for one in range(reader_at[early_version], reader_at[early_version + 1]):
-                    notes = must(reader[one], late, low, high, note, noted, of, following, notes)
+                    notes = add_constraint(reader[one], late, low, high, note, noted, of, following, notes)
     # If `late` writes a key that `early` read, it follows the writer and all readers of that version.
     for place in range(read_at[early], read_at[early + 1]):
         version = read[place]
         for w in range(write_at[late], write_at[late + 1]):
             if key[write[w]] == key[version] and write[w] != version and version < starts:
-                notes = must(writer[version], late, low, high, note, noted, of, following, notes)
+                notes = add_constraint(writer[version], late, low, high, note, noted, of, following, notes)
                 for one in range(reader_at[version], reader_at[version + 1]):
-                    notes = must(reader[one], late, low, high, note, noted, of, following, notes)
+                    notes = add_constraint(reader[one], late, low, high, note, noted, of, following, notes)
     return notes
 
 
-def from_notes(low, high, noted, of, notes):
+def narrow_by_constraints(low, high, noted, of, notes):
     """Narrow the windows by the constraints. Return whether anything changed."""
     changed = False
     for one in range(notes):

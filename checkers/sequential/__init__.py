@@ -12,6 +12,6 @@ Sources: Lamport 1979; Ahamad et al. 1995; Lipton & Sandberg 1988; Gibbons & Kor
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
+from splitbrain.checkers import lazy_getattr
 
-__getattr__ = late(__name__, CausalRegister="checker", PramRegister="checker", SequentialRegister="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, CausalRegister="checker", PramRegister="checker", SequentialRegister="checker", verify_witness="witness")

@@ -14,28 +14,28 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, ClassVar
 
-from splitbrain.checkers.conventions import NIL_HELP, noted, of_registers, refuse_nil
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, NOT, READ, freeze, thaw
+from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, freeze, thaw
 from splitbrain.checkers.linearizable.prepared import OutOfBudget
-from splitbrain.checkers.models import table, weakest
+from splitbrain.checkers.models import load_model_table, weakest
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sequential.search import has_order
-from splitbrain.checkers.sequential.shrink import SEQUENTIAL, forced_order, smallest
-from splitbrain.checkers.sequential.story import tell
-from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, broken
-from splitbrain.checkers.settings import refuse_nonsense
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.sequential.shrink import SEQUENTIAL, build_forced_order, shrink_violation
+from splitbrain.checkers.sequential.explanation import explain_violation
+from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, find_view_violation
+from splitbrain.checkers.options import validate_options
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.util.formatting import format_count
 
-TYPES = {SEQUENTIAL: "nonsequential", CAUSAL: "noncausal", CONVERGENT: "nonconvergent", PRAM: "nonpram"}
-MOST_CLOCKS = 40_000_000  # operations times processes
-SHRUNK = 20_000  # a violation with more operations is not shrunk
+ANOMALY_TYPES = {SEQUENTIAL: "nonsequential", CAUSAL: "noncausal", CONVERGENT: "nonconvergent", PRAM: "nonpram"}
+MAX_CLOCK_ENTRIES = 40_000_000  # operations times processes
+MAX_OPS_TO_SHRINK = 20_000  # a violation with more operations is not shrunk
 
 
-class _Memory:
+class _MemoryModelChecker:
     """Base class of the three checkers. `register` is register, cas-register or kv; the other options are those of the register checker."""
 
     name: ClassVar[str] = ""
@@ -57,8 +57,8 @@ class _Memory:
         budget: int = 300_000,
         nil: str = "value",
     ) -> None:
-        refuse_nonsense(keyed=keyed, failed_cas=failed_cas, budget=budget)
-        refuse_nil(nil)
+        validate_options(keyed=keyed, failed_cas=failed_cas, budget=budget)
+        validate_nil(nil)
         self.nil = nil
         self.register, self.keyed, self.failed_cas, self.budget = register, keyed, failed_cas, budget
         self.initial = "" if register == "kv" and initial is None else freeze(initial)
@@ -66,13 +66,13 @@ class _Memory:
 
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, with at most one anomaly: the first violation, shrunk. Facts: {"operations", "processes", "keys"}."""
-        program = read_program(noted(history, self.nil), self.keyed, self.failed_cas, self.register, self.initial)
+        program = read_program(apply_nil_option(history, self.nil), self.keyed, self.failed_cas, self.register, self.initial)
         processes = len({node.process for node in program.nodes})
         facts = {"operations": len(program.nodes), "processes": processes, "keys": len({node.key for node in program.nodes})}
-        if not any(node.op.f in (READ, CAS, NOT) and not node.op.crashed for node in program.nodes):
+        if not any(node.op.f in (READ, CAS, FAILED_CAS) and not node.op.crashed for node in program.nodes):
             return Verdict("unknown", reason="no read and no cas succeeded, so nothing was observed", facts=facts)
         crashed = sum(node.op.crashed for node in program.nodes)
-        if len(program.nodes) * (processes + crashed) > MOST_CLOCKS:
+        if len(program.nodes) * (processes + crashed) > MAX_CLOCK_ENTRIES:
             reason = f"{len(program.nodes)} operations of {processes} processes are more than this checker can order in memory"
             return Verdict("unknown", reason=reason, facts=facts)
         sources = Sources(program)
@@ -82,12 +82,12 @@ class _Memory:
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomaly."""
-        return of_registers(history, verdict, thaw(self.initial), self.nil)
+        return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
     def _check_sequential(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
             return self._build_invalid_verdict(program, {sources.unwritten[0]})
-        graph, cycle = forced_order(program, sources)
+        graph, cycle = build_forced_order(program, sources)
         if cycle is not None:
             return self._build_invalid_verdict(program, graph.find_support(cycle))
         try:
@@ -100,25 +100,25 @@ class _Memory:
     def _check_views(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
             return self._build_invalid_verdict(program, {sources.unwritten[0]})
-        found = broken(program, sources, self.checked_model)
+        found = find_view_violation(program, sources, self.checked_model)
         if found is not None:
             return self._build_invalid_verdict(program, found.graph.find_support(found.cycle))
         if sources.ambiguous:
             node = program.nodes[sources.ambiguous[0]]
             what = (
-                "was refused" if node.op.f == NOT else "saw a string" if self._has_appends(program) else "saw a value with several writers"
+                "was refused" if node.op.f == FAILED_CAS else "saw a string" if self._has_appends(program) else "saw a value with several writers"
             )
-            unsure = f"{counted(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {what}"
+            unsure = f"{format_count(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {what}"
             reason = f"{unsure}: what they saw is not certain; nothing certain is wrong"
             return Verdict("unknown", reason=reason)
-        return Verdict(True, holds=[self.checked_model] if self.checked_model in table().implies else [])
+        return Verdict(True, holds=[self.checked_model] if self.checked_model in load_model_table().implies else [])
 
     def _has_appends(self, program: Program) -> bool:
         return any(node.op.f == APPEND for node in program.nodes)
 
     def _build_invalid_verdict(self, program: Program, start: set[int]) -> Verdict:
-        part = smallest(program, self.checked_model, start) if len(start) <= SHRUNK else program.restrict(start)
-        names = _ruled_out(self.checked_model)
+        part = shrink_violation(program, self.checked_model, start) if len(start) <= MAX_OPS_TO_SHRINK else program.restrict(start)
+        names = _list_ruled_out(self.checked_model)
         quoted = [
             {
                 "f": node.op.f,
@@ -135,37 +135,37 @@ class _Memory:
         ops = sorted({index for node in part.nodes for index in (node.op.index, node.op.done) if index >= 0})
         keys = {node.key for node in part.nodes}
         key = thaw(next(iter(keys))) if len(keys) == 1 else None
-        anomaly = Anomaly(TYPES[self.checked_model], tell(part, self.checked_model), ops, self.checked_model, key, names, witness)
+        anomaly = Anomaly(ANOMALY_TYPES[self.checked_model], explain_violation(part, self.checked_model), ops, self.checked_model, key, names, witness)
         return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(names))
 
 
-def _ruled_out(model: str) -> list[str]:
+def _list_ruled_out(model: str) -> list[str]:
     """Return the model and all that imply it. Convergent causal consistency is not in the table, so sequential stands in for it."""
-    known = table().implies
+    known = load_model_table().implies
     named = model if model in known else SEQUENTIAL
     return sorted(other for other, implied in known.items() if named in implied)
 
 
-class SequentialRegister(_Memory):
+class SequentialRegister(_MemoryModelChecker):
     """Sequential consistency, all keys together."""
 
     name = "sequential-register"
     model = SEQUENTIAL
 
 
-class PramRegister(_Memory):
+class PramRegister(_MemoryModelChecker):
     """PRAM (FIFO) consistency: each process sees every other's writes in their order."""
 
     name = "pram-register"
     model = PRAM
 
 
-class CausalRegister(_Memory):
+class CausalRegister(_MemoryModelChecker):
     """Causal memory; option one_order: all processes must also agree on one order of the writes (convergent causal consistency)."""
 
     name = "causal-register"
     model = CAUSAL
-    options: ClassVar[dict[str, str]] = {**_Memory.options, "one_order": "true: all processes agree on one order of the writes"}
+    options: ClassVar[dict[str, str]] = {**_MemoryModelChecker.options, "one_order": "true: all processes agree on one order of the writes"}
 
     def __init__(self, one_order: bool = False, **options: Any) -> None:
         super().__init__(**options)

@@ -31,7 +31,7 @@ from splitbrain.checkers.sequential.programs import Program, Sources
 PROCESS, READS, BEFORE, AFTER = "process", "reads-from", "before", "after"
 
 
-class Why(NamedTuple):
+class EdgeReason(NamedTuple):
     """The reason for an edge: its rule and, if it follows from a read, the write that was read, the read, and the round that found it."""
 
     rule: str
@@ -56,7 +56,7 @@ class Graph:
         self.chain: dict[int, int] = {}
         self.position: dict[int, int] = {}
         self.chains: list[list[int]] = []
-        self.into: dict[int, dict[int, Why]] = {place: {} for place in self.nodes}
+        self.into: dict[int, dict[int, EdgeReason]] = {place: {} for place in self.nodes}
         self.clock: dict[int, list[int]] = {}
         self.round = 0
         of_process: dict[Any, int] = {}
@@ -72,7 +72,7 @@ class Graph:
             self.chain[place], self.position[place] = chain, len(self.chains[chain])
             self.chains[chain].append(place)
             if before >= 0:
-                self.into[place][before] = Why(PROCESS)
+                self.into[place][before] = EdgeReason(PROCESS)
         self.on_key: dict[tuple[Any, int], tuple[list[int], list[int]]] = {}
 
     def _find_predecessor(self, place: int) -> int:
@@ -95,16 +95,16 @@ class Graph:
         for read in reads:
             write = self.sources.source[read]
             if write >= 0:
-                self.add(write, read, Why(READS))
+                self.add(write, read, EdgeReason(READS))
                 continue
             key = self.program.nodes[read].key
             for chain in range(len(self.chains)):
                 for other in self.on_key.get((key, chain), ((), ()))[1]:
                     if other != read:
-                        self.add(read, other, Why(AFTER, -1, read))
+                        self.add(read, other, EdgeReason(AFTER, -1, read))
                         break
 
-    def add(self, before: int, after: int, why: Why) -> bool:
+    def add(self, before: int, after: int, why: EdgeReason) -> bool:
         """Add an edge, and return whether it is new."""
         if before in self.into[after]:
             return False
@@ -204,7 +204,7 @@ class Graph:
                 while at >= 0 and places[at] == read:
                     at -= 1
                 if at >= 0 and places[at] != write and not self.precedes(places[at], write):
-                    new |= self.add(places[at], write, Why(BEFORE, write, read, self.round))
+                    new |= self.add(places[at], write, EdgeReason(BEFORE, write, read, self.round))
                 if later:
                     new |= self._derive_after(read, write, places)
         return new
@@ -217,7 +217,7 @@ class Graph:
         while at < len(places) and places[at] in (read, write):
             at += 1
         if at < len(places) and not self.precedes(read, places[at]):
-            return self.add(read, places[at], Why(AFTER, write, read, self.round))
+            return self.add(read, places[at], EdgeReason(AFTER, write, read, self.round))
         return False
 
     def saturate(self, reads: Collection[int], *, later: bool, rounds: int = 1 << 30) -> list[int] | None:

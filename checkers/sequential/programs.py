@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, NOT, READ, WRITE, Operation, by_key
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, WRITE, Operation, operations_by_key
 from splitbrain.harness.history.history import History
 
 
@@ -65,7 +65,7 @@ class Program(NamedTuple):
 def read_program(history: History, keyed: str, failed_cas: str, model: str, initial: Any) -> Program:
     """Return the program of a history. Raises HistoryError for an operation whose value does not fit its function."""
     process = {call.invoke.index: call.invoke.process for call in history.calls()}
-    found = [(op, key) for key, ops in by_key(history, keyed, failed_cas, model).items() for op in _useful(ops)]
+    found = [(op, key) for key, ops in operations_by_key(history, keyed, failed_cas, model).items() for op in _drop_needless(ops)]
     found.sort(key=lambda pair: pair[0].call)
     last: dict[Any, list[int]] = {}
     nodes: list[Node] = []
@@ -77,10 +77,10 @@ def read_program(history: History, keyed: str, failed_cas: str, model: str, init
     return Program(nodes, initial)
 
 
-def _useful(operations: Sequence[Operation]) -> list[Operation]:
+def _drop_needless(operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations on a key without the crashed ones that cannot matter."""
-    operations = [op for op in operations if not (op.crashed and op.f in (READ, NOT))]
-    while not any(op.f in (NOT, APPEND) for op in operations):
+    operations = [op for op in operations if not (op.crashed and op.f in (READ, FAILED_CAS))]
+    while not any(op.f in (FAILED_CAS, APPEND) for op in operations):
         needed = {op.a for op in operations if op.f in (READ, CAS)}
         useful = [op for op in operations if not op.crashed or op.written in needed]
         if len(useful) == len(operations):
@@ -108,7 +108,7 @@ class Sources:
             if node.writes and node.key not in appended:
                 self.writers.setdefault((node.key, node.op.written), []).append(place)
         for place, node in enumerate(program.nodes):
-            if node.op.f == NOT or (node.reads and node.key in appended):
+            if node.op.f == FAILED_CAS or (node.reads and node.key in appended):
                 self.ambiguous.append(place)
             elif node.reads:
                 self._resolve(place, node, program.initial)

@@ -27,7 +27,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import Any
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, NOT, READ
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, step
 from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program
@@ -98,7 +98,7 @@ class _Search:
         self.crashed_writers: dict[tuple[Any, Any], int] = {}
         self.changes: dict[Any, dict[int, list[int]]] = {}
         self.appended_keys = {node.key for node in self.nodes if node.op.f == APPEND}
-        self.failed_cas_keys = {node.key for node in self.nodes if node.op.f == NOT}
+        self.failed_cas_keys = {node.key for node in self.nodes if node.op.f == FAILED_CAS}
         for place, node in enumerate(self.nodes):
             if node.op.crashed:
                 if node.writes:
@@ -110,7 +110,7 @@ class _Search:
                 self.readers.setdefault((node.key, node.op.a), {}).setdefault(line, []).append(position)
             if node.writes:
                 self.writers.setdefault((node.key, node.op.written), {}).setdefault(line, []).append(position)
-            if node.op.f not in (READ, NOT):
+            if node.op.f not in (READ, FAILED_CAS):
                 self.changes.setdefault(node.key, {}).setdefault(line, []).append(position)
 
     def _list_preconditions(self, place: int, graph: Graph) -> list[tuple[int, int]]:
@@ -147,7 +147,7 @@ class _Search:
         legal, _after = step(values[self.keys[node.key]], node.op)
         if not legal or not self._meets_preconditions(place, lines, used):
             return False
-        if node.op.f in (READ, NOT) or (node.op.f == CAS and node.op.a == node.op.b):
+        if node.op.f in (READ, FAILED_CAS) or (node.op.f == CAS and node.op.a == node.op.b):
             return True
         return self._is_safe_write(place, line, lines, used, values)
 
@@ -191,7 +191,7 @@ class _Search:
             node = self.nodes[place]
             key = self.keys[node.key]
             legal, after = step(values[key], node.op)
-            if not legal or node.op.f in (READ, NOT) or not self._meets_preconditions(place, lines, used):
+            if not legal or node.op.f in (READ, FAILED_CAS) or not self._meets_preconditions(place, lines, used):
                 continue
             line = self.place[place][0]
             lines[line] += 1
@@ -239,7 +239,7 @@ class _Search:
             return True
         candidates = [*fronts, *(place for place in self.crashed if not used & self.bit[place])]
         return any(
-            node.key == key and ((node.op.f in (READ, CAS) and node.op.a == value) or (node.op.f == NOT and node.op.a != value))
+            node.key == key and ((node.op.f in (READ, CAS) and node.op.a == value) or (node.op.f == FAILED_CAS and node.op.a != value))
             for node in (self.nodes[place] for place in candidates)
         )
 

@@ -7,20 +7,20 @@ verifies every result by these rules.
 
 from __future__ import annotations
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, NOT, READ
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ
 from splitbrain.checkers.linearizable.prepared import OutOfBudget
 from splitbrain.checkers.sequential.graph import Graph
 from splitbrain.checkers.sequential.programs import Program, Sources
 from splitbrain.checkers.sequential.search import has_order
-from splitbrain.checkers.sequential.views import broken
+from splitbrain.checkers.sequential.views import find_view_violation
 
 SEQUENTIAL = "sequential"
-TRIES = 600  # subsets that are tried
-EFFORT = 60_000  # states that all attempts together may visit
-LARGE = 400  # with more nodes, dropping them one by one takes too long
+MAX_ATTEMPTS = 600  # subsets that are tried
+MAX_STATES = 60_000  # states that all attempts together may visit
+MAX_NODES_ONE_BY_ONE = 400  # with more nodes, dropping them one by one takes too long
 
 
-def forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] | None]:
+def build_forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] | None]:
     """Return the saturated order that sequential consistency forces, and its cycle or None."""
     graph = Graph(program, sources)
     graph.set_writes(sources.list_certain_writes(program))
@@ -29,14 +29,14 @@ def forced_order(program: Program, sources: Sources) -> tuple[Graph, list[int] |
     return graph, graph.saturate(known, later=True)
 
 
-def refuted(program: Program, model: str, budget: int) -> bool:
+def violates_model(program: Program, model: str, budget: int) -> bool:
     """Return whether the program certainly violates the model."""
     sources = Sources(program)
     if sources.unwritten:
         return True
     if model != SEQUENTIAL:
-        return broken(program, sources, model) is not None
-    graph, cycle = forced_order(program, sources)
+        return find_view_violation(program, sources, model) is not None
+    graph, cycle = build_forced_order(program, sources)
     if cycle is not None:
         return True
     try:
@@ -45,15 +45,15 @@ def refuted(program: Program, model: str, budget: int) -> bool:
         return False
 
 
-def smallest(program: Program, model: str, start: set[int]) -> Program:
+def shrink_violation(program: Program, model: str, start: set[int]) -> Program:
     """Return a small part of the program, starting from the nodes in `start`, that still violates the model.
 
     The cost is bounded by MAX_ATTEMPTS and MAX_STATES.
     """
-    kept = _with_writers(program, start)
-    if not refuted(program.restrict(kept), model, EFFORT):
+    kept = _add_writers(program, start)
+    if not violates_model(program.restrict(kept), model, MAX_STATES):
         kept = set(range(len(program.nodes)))
-    tries, effort = TRIES, EFFORT
+    tries, effort = MAX_ATTEMPTS, MAX_STATES
     as_writes: set[int] = set()
 
     def fails(part: set[int], relaxed: set[int]) -> bool:
@@ -63,22 +63,22 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
         tries -= 1
         max_states = min(effort, 20 * len(part) + 500)
         effort -= len(part)
-        return refuted(program.restrict(part, frozenset(relaxed)), model, max_states)
+        return violates_model(program.restrict(part, frozenset(relaxed)), model, max_states)
 
     # Drop nodes in ever smaller chunks. When no single one can go, relax cas to writes, which may free more.
     chunk = max(1, len(kept) // 2)
     while True:
         changed = False
-        droppable = [place for place in sorted(kept) if _removable(program, place, kept - {place}, as_writes)]
+        droppable = [place for place in sorted(kept) if _is_removable(program, place, kept - {place}, as_writes)]
         for first in range(0, len(droppable), chunk):
             batch = [p for p in droppable[first : first + chunk] if p in kept]
             rest = kept - set(batch)
-            if batch and all(_removable(program, p, rest, as_writes) for p in batch) and fails(rest, as_writes):
+            if batch and all(_is_removable(program, p, rest, as_writes) for p in batch) and fails(rest, as_writes):
                 kept, changed = rest, True
         if changed:
             continue
         if chunk > 1:
-            chunk = 1 if len(kept) <= LARGE else chunk // 2
+            chunk = 1 if len(kept) <= MAX_NODES_ONE_BY_ONE else chunk // 2
             continue
         for place in sorted(kept):
             node = program.nodes[place]
@@ -89,7 +89,7 @@ def smallest(program: Program, model: str, start: set[int]) -> Program:
             return program.restrict(kept, frozenset(as_writes))
 
 
-def _with_writers(program: Program, start: set[int]) -> set[int]:
+def _add_writers(program: Program, start: set[int]) -> set[int]:
     """Return the nodes with all writers of the values that they observe.
 
     A failed cas depends on every writer of its key, so it is kept only if `start` is the whole program.
@@ -97,10 +97,10 @@ def _with_writers(program: Program, start: set[int]) -> set[int]:
     writers: dict[object, list[int]] = {}
     appended = {node.key for node in program.nodes if node.op.f == APPEND}
     for place, node in enumerate(program.nodes):
-        if node.op.f not in (READ, NOT):
+        if node.op.f not in (READ, FAILED_CAS):
             writers.setdefault(node.key if node.key in appended else (node.key, node.op.written), []).append(place)
     everything = len(start) == len(program.nodes)
-    kept = {place for place in start if everything or program.nodes[place].op.f != NOT}
+    kept = {place for place in start if everything or program.nodes[place].op.f != FAILED_CAS}
     waiting = sorted(kept)
     while waiting:
         node = program.nodes[waiting.pop()]
@@ -112,16 +112,16 @@ def _with_writers(program: Program, start: set[int]) -> set[int]:
     return kept
 
 
-def _removable(program: Program, place: int, rest: set[int], as_writes: set[int]) -> bool:
+def _is_removable(program: Program, place: int, rest: set[int], as_writes: set[int]) -> bool:
     """Return whether none of the other operations could have observed the node's effect."""
     node = program.nodes[place]
-    if node.op.f in (READ, NOT):
+    if node.op.f in (READ, FAILED_CAS):
         return True
     for other in rest:
         observer = program.nodes[other]
         if observer.key != node.key:
             continue
-        if observer.op.f in (NOT, APPEND) or (node.op.f == APPEND and observer.op.f == READ):
+        if observer.op.f in (FAILED_CAS, APPEND) or (node.op.f == APPEND and observer.op.f == READ):
             return False
         if observer.op.f in (READ, CAS) and other not in as_writes and observer.op.a == node.op.written:
             return False

@@ -26,13 +26,13 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.sequential.graph import AFTER, READS, Graph, Why
+from splitbrain.checkers.sequential.graph import AFTER, READS, Graph, EdgeReason
 from splitbrain.checkers.sequential.programs import Program, Sources
 
 CAUSAL, PRAM, CONVERGENT = "causal", "PRAM", "convergent"
 
 
-class Broken(NamedTuple):
+class ViewViolation(NamedTuple):
     """A process without a view, its graph, and the cycle in it. `process` is None if causality has a cycle or convergence fails."""
 
     process: Any
@@ -40,7 +40,7 @@ class Broken(NamedTuple):
     cycle: list[int]
 
 
-def broken(program: Program, sources: Sources, model: str) -> Broken | None:
+def find_view_violation(program: Program, sources: Sources, model: str) -> ViewViolation | None:
     """Return the violation of the first process, in order of invocation, whose view has a cycle; None if no violation is certain."""
     happened = sources.list_certain_writes(program)
     writes, known = set(happened), sorted(sources.source)
@@ -51,25 +51,25 @@ def broken(program: Program, sources: Sources, model: str) -> Broken | None:
         causality.set_writes(happened)
         for read in known:
             if (write := sources.source[read]) >= 0:
-                causality.add(write, read, Why(READS))
+                causality.add(write, read, EdgeReason(READS))
         cycle = causality.compute_clocks()
         if cycle is not None:
-            return Broken(None, causality, cycle)
+            return ViewViolation(None, causality, cycle)
     if model == CONVERGENT:
         assert causality is not None
-        return _converges(causality, known)
+        return _check_convergence(causality, known)
     of_process: dict[Any, list[int]] = {}
     for read in known:
         of_process.setdefault(program.nodes[read].process, []).append(read)
     for process, reads in of_process.items():
-        graph = _view(program, sources, writes, reads, causality)
+        graph = _build_view(program, sources, writes, reads, causality)
         cycle = graph.saturate(reads, later=False)
         if cycle is not None:
-            return Broken(process, graph, cycle)
+            return ViewViolation(process, graph, cycle)
     return None
 
 
-def _converges(graph: Graph, reads: list[int]) -> Broken | None:
+def _check_convergence(graph: Graph, reads: list[int]) -> ViewViolation | None:
     """Return a violation if no single order of all writes explains the reads. `graph` is the causal order."""
     # A read of the initial value must not have a write of its key in its causal past. The back edge makes that a cycle.
     for read in reads:
@@ -77,13 +77,13 @@ def _converges(graph: Graph, reads: list[int]) -> Broken | None:
         for chain in range(len(graph.chains)) if graph.sources.source[read] < 0 else ():
             for other in graph.on_key.get((key, chain), ((), ()))[1][:1]:
                 if graph.precedes(other, read):
-                    graph.add(read, other, Why(AFTER, -1, read))
+                    graph.add(read, other, EdgeReason(AFTER, -1, read))
     graph.derive(reads, later=False)
     cycle = graph.compute_clocks()
-    return None if cycle is None else Broken(None, graph, cycle)
+    return None if cycle is None else ViewViolation(None, graph, cycle)
 
 
-def _view(program: Program, sources: Sources, writes: set[int], reads: list[int], causality: Graph | None) -> Graph:
+def _build_view(program: Program, sources: Sources, writes: set[int], reads: list[int], causality: Graph | None) -> Graph:
     """Return the order that one process's view must keep: over all writes and its own reads and, for causality, the others' reads too."""
     if causality is None:
         graph = Graph(program, sources, writes | set(reads))

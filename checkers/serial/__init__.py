@@ -22,10 +22,10 @@ Sources: Papadimitriou 1979 (polygraphs); Tan et al., Cobra, OSDI 2020; Huang et
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"serial": Model("strict-serializable", [CheckerSpec("serial")], "serializable")}
 
-__getattr__ = late(__name__, Serial="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, Serial="checker", verify_witness="proof")

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.serial.problem import START, Problem, body_of
+from splitbrain.checkers.serial.problem import START, Problem, external_effect
 from splitbrain.checkers.transactions.txns import NEVER, Txn
-from splitbrain.harness.op import FAIL, OK
+from splitbrain.harness.core.op import FAIL, OK
 
 
-class Wrong(NamedTuple):
+class OrderError(NamedTuple):
     """An error in an order: `reader` would see the version of `key` written by `found`, but actually saw another, such as `other`'s.
 
     If `reader` is None, `found` and `other` are two concurrent writers of the key.
@@ -30,11 +30,11 @@ class Wrong(NamedTuple):
 class Execution(NamedTuple):
     """The result of executing an order: its errors in order (`wrong`), and the optional transactions that did not commit (`absent`)."""
 
-    wrong: list[Wrong]
+    wrong: list[OrderError]
     absent: list[int]
 
 
-def execute(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: dict[int, bool]) -> Execution:
+def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: dict[int, bool]) -> Execution:
     """Execute an order and return its errors, in O(reads + writes).
 
     Each step is (transaction, whether it starts, whether it commits); under serializability it does both at once. `decided` says which
@@ -42,13 +42,13 @@ def execute(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: 
     """
     current: dict[Hashable, int] = {}
     writing: dict[Hashable, int] = {}
-    wrong: list[Wrong] = []
+    wrong: list[OrderError] = []
     absent: set[int] = set()
     for number, starts, commits in steps:
         body = problem.bodies[number]
         if starts:
             found = [
-                Wrong(number, read.key, current.get(read.key, START), read.sources[0])
+                OrderError(number, read.key, current.get(read.key, START), read.sources[0])
                 for read in problem.reads[number]
                 if current.get(read.key, START) not in read.sources
             ]
@@ -59,7 +59,7 @@ def execute(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: 
             wrong += found
             for key in body.writes:
                 if key in writing:
-                    wrong.append(Wrong(None, key, writing[key], number))
+                    wrong.append(OrderError(None, key, writing[key], number))
                 if not commits:
                     writing[key] = number
         if commits and number not in absent:
@@ -70,7 +70,7 @@ def execute(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: 
     return Execution(wrong, sorted(absent))
 
 
-class Moment(NamedTuple):
+class OrderStep(NamedTuple):
     """A step of a certificate: a transaction starts, commits, or both at once."""
 
     txn: int
@@ -79,7 +79,7 @@ class Moment(NamedTuple):
 
 
 def verify_order(
-    txns: Sequence[Txn], moments: Sequence[Moment], *, snapshots: bool, sessions: bool, real_time: bool, first: int | None = None
+    txns: Sequence[Txn], moments: Sequence[OrderStep], *, snapshots: bool, sessions: bool, real_time: bool, first: int | None = None
 ) -> bool:
     """Return whether an order is valid: it has all ok transactions and no failed one, explains every read and keeps the required orders.
 
@@ -91,7 +91,7 @@ def verify_order(
     database: dict[Hashable, Hashable] = {}
     written: dict[Hashable, int] = {}
     for step, (number, starts, commits) in enumerate(moments):
-        body = body_of(txns[number])
+        body = external_effect(txns[number])
         if starts:
             if number in started or body.trouble or any(database.get(key) != value for key, value in body.reads.items()):
                 return False
@@ -111,19 +111,19 @@ def verify_order(
     committed_txns = [txn for txn in txns if txn.number in ended]
     if first is not None and first in ended and any(started[t.number] < ended[first] for t in committed_txns if t.number != first):
         return False
-    return not (sessions and _late(committed_txns, started, ended, by_process=True)) and not (
-        real_time and _late(committed_txns, started, ended, by_process=False)
+    return not (sessions and _starts_too_early(committed_txns, started, ended, by_process=True)) and not (
+        real_time and _starts_too_early(committed_txns, started, ended, by_process=False)
     )
 
 
-def keeps(txns: Sequence[Txn], moments: Sequence[Moment], *, by_process: bool) -> bool:
+def respects_time_order(txns: Sequence[Txn], moments: Sequence[OrderStep], *, by_process: bool) -> bool:
     """Return whether an order respects session order (`by_process`) or else real-time order."""
     started = {number: step for step, (number, starts, _) in enumerate(moments) if starts}
     ended = {number: step for step, (number, _, commits) in enumerate(moments) if commits}
-    return not _late([txn for txn in txns if txn.number in ended], started, ended, by_process=by_process)
+    return not _starts_too_early([txn for txn in txns if txn.number in ended], started, ended, by_process=by_process)
 
 
-def _late(txns: Collection[Txn], started: dict[int, int], ended: dict[int, int], *, by_process: bool) -> bool:
+def _starts_too_early(txns: Collection[Txn], started: dict[int, int], ended: dict[int, int], *, by_process: bool) -> bool:
     """Return whether some transaction starts before one that must precede it has committed."""
     newest: dict[int, int] = {}  # by process: the latest commit so far
     moments = [(txn.call, True, txn) for txn in txns] + [(txn.ret, False, txn) for txn in txns if txn.outcome == OK and txn.ret < NEVER]

@@ -13,25 +13,25 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from splitbrain.checkers.models import model_named, prohibited, strongest, table, weakest
-from splitbrain.checkers.serial.certificate import keeps
-from splitbrain.checkers.serial.decide import BUDGET, MODELS, Decision, decide
+from splitbrain.checkers.models import model_named, prohibited, strongest, load_model_table, weakest
+from splitbrain.checkers.serial.certificate import respects_time_order
+from splitbrain.checkers.serial.decide import DEFAULT_BUDGET, MODELS, Decision, decide_model
 from splitbrain.checkers.serial.problem import Finding
-from splitbrain.checkers.serial.story import rules_out, tell_finding, tell_refutation
-from splitbrain.checkers.transactions.starts import StartsAs
+from splitbrain.checkers.serial.explanation import sort_weakest_first, explain_finding, explain_refutation
+from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import OK
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-SHOWN = 8
-MANY = 3_000  # up to this many transactions an invalid history is checked against weaker models too
-SIDE_BUDGET = 2_000  # conflicts allowed for each of those checks
+MAX_SHOWN = 8
+MAX_TXNS_FOR_OTHER_MODELS = 3_000  # up to this many transactions an invalid history is checked against weaker models too
+OTHER_MODEL_BUDGET = 2_000  # conflicts allowed for each of those checks
 
 
-class Serial(StartsAs):
+class Serial(InitialValueOption):
     """Checks serializability or snapshot isolation by a complete search, of at most `budget` conflicts.
 
     `consistency` is the promised model. The default is the context's, or else serializable for a history of sessions and
@@ -40,15 +40,15 @@ class Serial(StartsAs):
 
     name: ClassVar[str] = "serial"
     options: ClassVar[dict[str, str]] = {
-        "budget": f"conflicts that the search may take before it gives up (default {BUDGET})",
-        **StartsAs.starting,
+        "budget": f"conflicts that the search may take before it gives up (default {DEFAULT_BUDGET})",
+        **InitialValueOption.starting,
     }
 
-    def __init__(self, consistency: str = "", budget: int = BUDGET, initial: Any = None) -> None:
+    def __init__(self, consistency: str = "", budget: int = DEFAULT_BUDGET, initial: Any = None) -> None:
         self.initial = initial
         self.consistency = model_named(consistency) if consistency else ""
         if type(budget) is not int or budget < 0:
-            raise UsageError(f"budget is a number of conflicts, not {budget!r}", way_out=f"leave it out: {BUDGET}")
+            raise UsageError(f"budget is a number of conflicts, not {budget!r}", way_out=f"leave it out: {DEFAULT_BUDGET}")
         self.budget = budget
 
     @staticmethod
@@ -61,13 +61,13 @@ class Serial(StartsAs):
         default = "serializable" if history.by_sessions else "strict-serializable"
         expected = self.consistency or model_named(context.expected or default)
         first = 0 if history.header.get("first_txn") else None
-        with _no_collection():
+        with _gc_disabled():
             txns = self.replace_initial(read_register_txns(history))
-            return self.add_initial_note(judge(txns, expected, by_sessions=history.by_sessions, first=first, budget=self.budget))
+            return self.add_initial_note(check_serial(txns, expected, by_sessions=history.by_sessions, first=first, budget=self.budget))
 
 
 @contextmanager
-def _no_collection() -> Iterator[None]:
+def _gc_disabled() -> Iterator[None]:
     """Turn off garbage collection: there are no reference cycles here, and looking for them takes a third of the time."""
     enabled = gc.isenabled()
     gc.disable()
@@ -78,7 +78,7 @@ def _no_collection() -> Iterator[None]:
             gc.enable()
 
 
-def judge(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = BUDGET) -> Verdict:
+def check_serial(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET) -> Verdict:
     """Return the verdict on these transactions. `by_sessions` and `first` are passed on to the search."""
     outcomes = Counter(txn.outcome for txn in txns)
     keys = len({mop.key for txn in txns for mop in txn.mops})
@@ -87,60 +87,60 @@ def judge(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, firs
         return Verdict("unknown", reason=f"this checker decides {', '.join(MODELS)}, not {expected}", facts=facts)
     if not any(txn.outcome == OK and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops) for txn in txns):
         return Verdict("unknown", reason="no transaction that read anything succeeded, so nothing was observed", facts=facts)
-    decision = decide(txns, expected, by_sessions=by_sessions, first=first, budget=budget)
+    decision = decide_model(txns, expected, by_sessions=by_sessions, first=first, budget=budget)
     facts |= {"conflicts": decision.conflicts, "choices": decision.choices}
     if decision.valid is None:
         hint = f"give more with -o budget={10 * max(budget, 1)}"
         return Verdict("unknown", reason=f"the search was given up after {decision.conflicts} conflicts; {hint}", facts=facts)
     held: frozenset[str] = frozenset()
     if decision.valid:
-        held = kept(txns, decision, by_sessions=by_sessions)
+        held = satisfied_models(txns, decision, by_sessions=by_sessions)
         if by_sessions and MODELS[expected].real_time:
             reason = f"the file has only the order of sessions, which is kept; {expected} also promises the order of real time"
             return Verdict("unknown", reason=reason, holds=strongest(held), facts=facts)
         return Verdict(True, holds=strongest(held), facts=facts)
-    anomalies, counts = tell(decision, txns)
-    violated = above(expected).union(*(anomaly.rules_out for anomaly in anomalies))
-    if len(txns) <= MANY and decision.refutation is not None:
+    anomalies, counts = explain_decision(decision, txns)
+    violated = models_implying(expected).union(*(anomaly.rules_out for anomaly in anomalies))
+    if len(txns) <= MAX_TXNS_FOR_OTHER_MODELS and decision.refutation is not None:
         for model in MODELS:
             if model not in violated and not (by_sessions and MODELS[model].real_time):
-                side = decide(txns, model, by_sessions=by_sessions, first=first, budget=SIDE_BUDGET)
+                side = decide_model(txns, model, by_sessions=by_sessions, first=first, budget=OTHER_MODEL_BUDGET)
                 if side.valid:
-                    held |= kept(txns, side, by_sessions=by_sessions)
+                    held |= satisfied_models(txns, side, by_sessions=by_sessions)
                 elif side.valid is False:
-                    violated |= above(model)
+                    violated |= models_implying(model)
     return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(violated), holds=strongest(held - violated), facts=facts)
 
 
-def above(model: str) -> frozenset[str]:
+def models_implying(model: str) -> frozenset[str]:
     """Return the model and all models that imply it."""
-    return frozenset(other for other, implied in table().implies.items() if model in implied)
+    return frozenset(other for other, implied in load_model_table().implies.items() if model in implied)
 
 
-def kept(txns: Sequence[Txn], decision: Decision, *, by_sessions: bool) -> frozenset[str]:
+def satisfied_models(txns: Sequence[Txn], decision: Decision, *, by_sessions: bool) -> frozenset[str]:
     """Return those of the six models that the order found satisfies, and the models that they imply."""
     serial = all(starts and commits for _, starts, commits in decision.moments)
-    sessions = keeps(txns, decision.moments, by_process=True)
-    real_time = not by_sessions and keeps(txns, decision.moments, by_process=False)
+    sessions = respects_time_order(txns, decision.moments, by_process=True)
+    real_time = not by_sessions and respects_time_order(txns, decision.moments, by_process=False)
     found: set[str] = set()
     for name, model in MODELS.items():
         if (serial or model.snapshots) and (sessions or not model.sessions) and (real_time or not model.real_time):
-            found |= {weaker for weaker in table().implies[name] if prohibited(weaker)}
+            found |= {weaker for weaker in load_model_table().implies[name] if prohibited(weaker)}
     return frozenset(found)
 
 
-def tell(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anomaly], dict[str, int]]:
+def explain_decision(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anomaly], dict[str, int]]:
     """Return the anomalies of an invalid decision, at most 8 of each type, and the count of each type."""
-    explanations = [tell_finding(finding, txns) for finding in _first_of_each(decision)]
+    explanations = [explain_finding(finding, txns) for finding in _select_findings(decision)]
     counts = dict(Counter(finding.type for finding in decision.findings))
     if decision.refutation is not None:
-        explanations.append(tell_refutation(decision.refutation, txns))
+        explanations.append(explain_refutation(decision.refutation, txns))
         counts[explanations[-1].type] = 1
-    return [Anomaly(one.type, one.message, one.ops, rules_out=rules_out(one.models), witness=one.witness) for one in explanations], counts
+    return [Anomaly(one.type, one.message, one.ops, rules_out=sort_weakest_first(one.models), witness=one.witness) for one in explanations], counts
 
 
-def _first_of_each(decision: Decision) -> list[Finding]:
+def _select_findings(decision: Decision) -> list[Finding]:
     by_type: dict[str, list[Finding]] = {}
     for finding in decision.findings:
         by_type.setdefault(finding.type, []).append(finding)
-    return [finding for group in by_type.values() for finding in group[:SHOWN]]
+    return [finding for group in by_type.values() for finding in group[:MAX_SHOWN]]

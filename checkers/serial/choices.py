@@ -10,20 +10,20 @@ from collections.abc import Hashable
 from typing import NamedTuple
 
 from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.events import Events
-from splitbrain.checkers.serial.ordered import Ordered
+from splitbrain.checkers.serial.event_graph import EventGraph
+from splitbrain.checkers.serial.incremental_order import OrderedGraph
 from splitbrain.checkers.serial.problem import START, Read
-from splitbrain.checkers.serial.search import Search, negated
+from splitbrain.checkers.serial.solver import Solver, negated
 
 
-class Before(NamedTuple):
+class ChainOrder(NamedTuple):
     """The choice that chain `first` precedes chain `second`. If it is false, the opposite order holds."""
 
     first: int
     second: int
 
 
-class Saw(NamedTuple):
+class ReadFrom(NamedTuple):
     """The choice that the reader saw the writer's version of the key."""
 
     reader: int
@@ -40,19 +40,19 @@ class Committed(NamedTuple):
 class Overwritten(NamedTuple):
     """The edge by which a reader starts before `writer` commits, since `writer` overwrote what it saw. One or two choices imply it."""
 
-    saw: Saw
+    saw: ReadFrom
     writer: int
 
 
-Choice = Before | Saw | Committed | Overwritten
+Choice = ChainOrder | ReadFrom | Committed | Overwritten
 
 
 class Choices:
     """The choices and their variables, created on first use. `all` lists the choices by variable, and `number` is its inverse."""
 
-    def __init__(self, events: Events, graph: Ordered) -> None:
+    def __init__(self, events: EventGraph, graph: OrderedGraph) -> None:
         self.events, self.graph = events, graph
-        self.search = Search(graph, self._preferred_value)
+        self.search = Solver(graph, self._preferred_value)
         self.all: list[Choice] = []
         self.number: dict[Choice, int] = {}
 
@@ -70,7 +70,7 @@ class Choices:
     def order_literal(self, a: Chain, b: Chain) -> int:
         """Return the literal for "a precedes b"."""
         first, second = (a, b) if a.number < b.number else (b, a)
-        choice = Before(first.number, second.number)
+        choice = ChainOrder(first.number, second.number)
         number = self.number.get(choice)
         if number is None:
             true = [edge[:2] for edge in self.events.edges_if_before(first, second)]
@@ -87,13 +87,13 @@ class Choices:
 
     def add_read_choice(self, read: Read) -> bool:
         """Add the choice of which writer a read saw. Return False if it exists already."""
-        if Saw(read.txn, read.key, read.sources[0]) in self.number:
+        if ReadFrom(read.txn, read.key, read.sources[0]) in self.number:
             return False
         clause = []
         for writer in read.sources:
             events = self.events
             edges = [] if writer == START else [(events.commit[writer], events.start[read.txn])]
-            literal = 2 * self._add_variable(Saw(read.txn, read.key, writer), edges, [])
+            literal = 2 * self._add_variable(ReadFrom(read.txn, read.key, writer), edges, [])
             clause.append(literal)
             committed = None if writer == START else self.commit_literal(writer)
             if committed is not None:
@@ -104,7 +104,7 @@ class Choices:
         self.search.add_clause(clause if needed is None else [negated(needed), *clause])
         return True
 
-    def add_overwritten(self, saw: Saw, writer: int) -> bool:
+    def add_overwritten(self, saw: ReadFrom, writer: int) -> bool:
         """Require the reader to precede `writer` if it saw `saw.writer` and that precedes `writer`. Return False if already added."""
         choice = Overwritten(saw, writer)
         if choice in self.number:
@@ -113,13 +113,13 @@ class Choices:
         self.search.add_clause([*map(negated, self.causes(choice)), implied])
         return True
 
-    def required_order(self, choice: Overwritten) -> Before | None:
+    def required_order(self, choice: Overwritten) -> ChainOrder | None:
         """Return the order of chains that this edge also depends on, or None if its writer certainly comes later."""
         saw, chains = choice.saw, self.events.chains
         if saw.writer == START:
             return None
         mine, other = chains.of[saw.key, saw.writer].number, chains.of[saw.key, choice.writer].number
-        return None if mine == other else Before(min(mine, other), max(mine, other))
+        return None if mine == other else ChainOrder(min(mine, other), max(mine, other))
 
     def causes(self, choice: Overwritten) -> list[int]:
         """Return the literals that together imply this edge."""
@@ -137,14 +137,14 @@ class Choices:
     def _preferred_value(self, variable: int) -> bool:
         """Return the value to try first for a variable: the one that changes the current order least."""
         choice, place = self.all[variable], self.graph.place
-        if isinstance(choice, Saw):
+        if isinstance(choice, ReadFrom):
             return self._is_nearest_writer(choice)
-        if not isinstance(choice, Before):
+        if not isinstance(choice, ChainOrder):
             return False
         moved = [max(place[a] - place[b] for a, b in self.search.edges[2 * variable + side]) for side in (0, 1)]
         return moved[0] <= moved[1]
 
-    def _is_nearest_writer(self, choice: Saw) -> bool:
+    def _is_nearest_writer(self, choice: ReadFrom) -> bool:
         """Return whether this writer is the last of the read's possible writers before the reader in the current order."""
         events, place = self.events, self.graph.place
         read = next(read for read in events.problem.reads[choice.reader] if read.key == choice.key)

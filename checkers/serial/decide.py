@@ -22,24 +22,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.serial.certificate import Moment, Wrong, execute
+from splitbrain.checkers.serial.certificate import OrderStep, OrderError, execute_order
 from splitbrain.checkers.serial.chains import Chains
-from splitbrain.checkers.serial.choices import Choices, Saw
-from splitbrain.checkers.serial.events import HELPER, Events, Order
-from splitbrain.checkers.serial.guess import Guess, hints
-from splitbrain.checkers.serial.ordered import Ordered
+from splitbrain.checkers.serial.choices import Choices, ReadFrom
+from splitbrain.checkers.serial.event_graph import HELPER, EventGraph, RequiredOrder
+from splitbrain.checkers.serial.guess import GreedyScheduler, estimate_times
+from splitbrain.checkers.serial.incremental_order import OrderedGraph
 from splitbrain.checkers.serial.problem import START, Finding, Problem
-from splitbrain.checkers.serial.prune import Pruned
-from splitbrain.checkers.serial.refute import Refutation, refute, refute_settled
+from splitbrain.checkers.serial.prune import PrunedGraph
+from splitbrain.checkers.serial.refute import Refutation, refute_choices, refute_pruned
 from splitbrain.checkers.transactions.txns import Txn
 
-BUDGET = 20_000  # conflicts; the hardest recorded history needs less than a hundredth of this
+DEFAULT_BUDGET = 20_000  # conflicts; the hardest recorded history needs less than a hundredth of this
 LAGS = (200, 4_000)  # for systems that violate real time: try orders that lag it by this many positions
-FIRST_BUDGET = 500  # conflicts for each try at a stricter order than required; enough for easy histories
+STRICTER_ORDER_BUDGET = 500  # conflicts for each try at a stricter order than required; enough for easy histories
 
 
 @dataclass(frozen=True)
-class Model:
+class OrderRequirements:
     """What a model requires of an order: snapshots (otherwise serial execution), session order, real-time order."""
 
     snapshots: bool
@@ -48,12 +48,12 @@ class Model:
 
 
 MODELS = {
-    "serializable": Model(False, False, False),
-    "strong-session-serializable": Model(False, True, False),
-    "strict-serializable": Model(False, False, True),
-    "snapshot-isolation": Model(True, False, False),
-    "strong-session-snapshot-isolation": Model(True, True, False),
-    "strong-snapshot-isolation": Model(True, False, True),
+    "serializable": OrderRequirements(False, False, False),
+    "strong-session-serializable": OrderRequirements(False, True, False),
+    "strict-serializable": OrderRequirements(False, False, True),
+    "snapshot-isolation": OrderRequirements(True, False, False),
+    "strong-session-snapshot-isolation": OrderRequirements(True, True, False),
+    "strong-snapshot-isolation": OrderRequirements(True, False, True),
 }
 
 
@@ -66,14 +66,14 @@ class Decision:
     """
 
     valid: bool | None
-    moments: list[Moment] = field(default_factory=list)
+    moments: list[OrderStep] = field(default_factory=list)
     findings: list[Finding] = field(default_factory=list)
     refutation: Refutation | None = None
     conflicts: int = 0
     choices: int = 0
 
 
-def decide(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first: int | None = None, budget: int = BUDGET) -> Decision:
+def decide_model(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET) -> Decision:
     """Decide one of MODELS for transactions as returned by `read_register_txns`.
 
     With `by_sessions`, positions say nothing about real time, and a real-time model requires only session order. `first` is the number of a
@@ -88,32 +88,32 @@ def decide(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first:
         return Decision(False, findings=chains.findings)
     wanted = MODELS[model]
     sessions, real_time = wanted.sessions or (wanted.real_time and by_sessions), wanted.real_time and not by_sessions
-    required, strictest = Order(sessions, real_time, first), Order(by_sessions, not by_sessions, first)
+    required, strictest = RequiredOrder(sessions, real_time, first), RequiredOrder(by_sessions, not by_sessions, first)
     # Most systems are stricter than required, and a stricter order is easier to find.
     tries = [(False, strictest), (wanted.snapshots, strictest)]
     if strictest.real_time and not real_time:
-        tries += [(wanted.snapshots, Order(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
+        tries += [(wanted.snapshots, RequiredOrder(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
     for snapshots, known in dict.fromkeys(tries):
         if (snapshots, known) != (wanted.snapshots, required):
-            decision = _decide(chains, known, snapshots, by_sessions, min(budget, FIRST_BUDGET))
+            decision = _decide_with_order(chains, known, snapshots, by_sessions, min(budget, STRICTER_ORDER_BUDGET))
             if decision.valid:
                 return decision
-    return _decide(chains, required, wanted.snapshots, by_sessions, budget)
+    return _decide_with_order(chains, required, wanted.snapshots, by_sessions, budget)
 
 
-def _decide(chains: Chains, known: Order, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
-    events = Events(chains, known, snapshots=snapshots)
-    pruned = Pruned(events)
+def _decide_with_order(chains: Chains, known: RequiredOrder, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
+    events = EventGraph(chains, known, snapshots=snapshots)
+    pruned = PrunedGraph(events)
     if pruned.dead is not None or len(pruned.order) < len(events.txn):
-        return Decision(False, refutation=refute_settled(pruned))
-    guessed = Guess(events, pruned.order, zip(pruned.source, pruned.target), hints(events, by_sessions=by_sessions)).order()
-    execution = execute(chains.problem, _steps(events, guessed), {})
+        return Decision(False, refutation=refute_pruned(pruned))
+    guessed = GreedyScheduler(events, pruned.order, zip(pruned.source, pruned.target), estimate_times(events, by_sessions=by_sessions)).order()
+    execution = execute_order(chains.problem, _to_steps(events, guessed), {})
     if not execution.wrong:
-        return Decision(True, _moments(events, guessed, execution.absent))
-    return _search(pruned, guessed, execution.wrong, budget)
+        return Decision(True, _to_certificate(events, guessed, execution.absent))
+    return _refine(pruned, guessed, execution.wrong, budget)
 
 
-def _steps(events: Events, order: Sequence[int]) -> list[tuple[int, bool, bool]]:
+def _to_steps(events: EventGraph, order: Sequence[int]) -> list[tuple[int, bool, bool]]:
     """Convert an order of nodes to (transaction, starts, commits) steps."""
     found = []
     for node in order:
@@ -123,32 +123,32 @@ def _steps(events: Events, order: Sequence[int]) -> list[tuple[int, bool, bool]]
     return found
 
 
-def _moments(events: Events, order: Sequence[int], absent: Sequence[int]) -> list[Moment]:
-    return [Moment(*step) for step in _steps(events, order) if step[0] not in absent]
+def _to_certificate(events: EventGraph, order: Sequence[int], absent: Sequence[int]) -> list[OrderStep]:
+    return [OrderStep(*step) for step in _to_steps(events, order) if step[0] not in absent]
 
 
-def _search(pruned: Pruned, order: list[int], wrong: list[Wrong], budget: int) -> Decision:
-    events, graph = pruned.events, Ordered(order, pruned.source, pruned.target, pruned.tag)
+def _refine(pruned: PrunedGraph, order: list[int], wrong: list[OrderError], budget: int) -> Decision:
+    events, graph = pruned.events, OrderedGraph(order, pruned.source, pruned.target, pruned.tag)
     choices = Choices(events, graph)
     search = choices.search
     while True:
         values = list(search.value)  # copied now, because adding clauses undoes decisions
-        added = [_choose(choices, values, one) for one in wrong]
+        added = [_add_choice(choices, values, one) for one in wrong]
         assert any(added), "every round must add a choice"
         answer = search.run(budget)
         if answer is None:
             return Decision(None, conflicts=search.conflicts, choices=len(choices.all))
         if answer is False:
-            return Decision(False, refutation=refute(choices, pruned), conflicts=search.conflicts, choices=len(choices.all))
+            return Decision(False, refutation=refute_choices(choices, pruned), conflicts=search.conflicts, choices=len(choices.all))
         order = sorted(range(len(graph.place)), key=graph.place.__getitem__)
         decided = {txn: committed for txn in events.problem.optional if (committed := choices.chosen_outcome(txn)) is not None}
-        execution = execute(events.problem, _steps(events, order), decided)
+        execution = execute_order(events.problem, _to_steps(events, order), decided)
         wrong = execution.wrong
         if not wrong:
-            return Decision(True, _moments(events, order, execution.absent), conflicts=search.conflicts, choices=len(choices.all))
+            return Decision(True, _to_certificate(events, order, execution.absent), conflicts=search.conflicts, choices=len(choices.all))
 
 
-def _choose(choices: Choices, values: Sequence[int], wrong: Wrong) -> bool:
+def _add_choice(choices: Choices, values: Sequence[int], wrong: OrderError) -> bool:
     """Add the choice that would have prevented this error. Return False if this round has added it already."""
     chains, count = choices.events.chains, len(choices.all)
     if wrong.reader is None:
@@ -163,10 +163,10 @@ def _choose(choices: Choices, values: Sequence[int], wrong: Wrong) -> bool:
     # For an ambiguous read, first choose its writer. If that was chosen already, keep later versions after the reader.
     if choices.add_read_choice(read):
         return True
-    writer = next((w for w in read.sources if values[choices.number[Saw(reader, key, w)]] == 1), None)
+    writer = next((w for w in read.sources if values[choices.number[ReadFrom(reader, key, w)]] == 1), None)
     if writer is None:
         return False
-    saw = Saw(reader, key, writer)
+    saw = ReadFrom(reader, key, writer)
     following = chains.after.get((key, writer))
     position = choices.graph.place
     if following is not None and position[choices.events.commit[following]] < position[choices.events.start[reader]]:

@@ -12,12 +12,12 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Sequence
 from heapq import heapify, heappop, heappush
 
-from splitbrain.checkers.serial.events import HELPER, Events
+from splitbrain.checkers.serial.event_graph import HELPER, EventGraph
 from splitbrain.checkers.serial.problem import START
 from splitbrain.checkers.transactions.txns import NEVER
 
 
-def cycle_free_order(count: int, source: list[int], target: list[int]) -> list[int]:
+def topological_order(count: int, source: list[int], target: list[int]) -> list[int]:
     """Return the nodes in topological order, in O(nodes + edges). Some are missing if the edges have a cycle."""
     out: list[list[int]] = [[] for _ in range(count)]
     in_degree = [0] * count
@@ -33,7 +33,7 @@ def cycle_free_order(count: int, source: list[int], target: list[int]) -> list[i
     return order
 
 
-def hints(events: Events, *, by_sessions: bool) -> list[float]:
+def estimate_times(events: EventGraph, *, by_sessions: bool) -> list[float]:
     """Estimate when each node happened: its position in the history, or the fraction of its session that was finished."""
     txns, taken = events.problem.txns, events.problem.taken
     hint = [float(NEVER)] * len(events.txn)
@@ -49,10 +49,10 @@ def hints(events: Events, *, by_sessions: bool) -> list[float]:
     return hint
 
 
-class Guess:
+class GreedyScheduler:
     """The scheduler. A node waits while it would overwrite a version yet to be read; if all nodes wait, the most urgent runs."""
 
-    def __init__(self, events: Events, order: Sequence[int], edges: Iterable[tuple[int, int]], hint: list[float]) -> None:
+    def __init__(self, events: EventGraph, order: Sequence[int], edges: Iterable[tuple[int, int]], hint: list[float]) -> None:
         """`order` is a topological order of `edges`, and `hint` the estimated time of each node."""
         self.events, self.chains = events, events.chains
         count = len(order)

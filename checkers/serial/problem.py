@@ -13,7 +13,7 @@ from collections.abc import Hashable, Sequence
 from typing import NamedTuple
 
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn
-from splitbrain.harness.op import FAIL, OK
+from splitbrain.harness.core.op import FAIL, OK
 
 START = -1  # the writer of every key's initial null
 
@@ -27,7 +27,7 @@ class Finding(NamedTuple):
     value: Hashable
 
 
-class Body(NamedTuple):
+class Effect(NamedTuple):
     """The external effect of a transaction: its first read of each key that it had not written, and its last write to each key.
 
     `trouble` is (anomaly type, key, value) of a read that contradicts the transaction's own micro-ops, or None.
@@ -47,7 +47,7 @@ class Read(NamedTuple):
     sources: tuple[int, ...]
 
 
-def body_of(txn: Txn) -> Body:
+def external_effect(txn: Txn) -> Effect:
     """Return the external effect of a transaction."""
     reads: dict[Hashable, Hashable] = {}
     writes: dict[Hashable, Hashable] = {}
@@ -62,7 +62,7 @@ def body_of(txn: Txn) -> Body:
             elif contradiction is None and value != (writes[key] if key in writes else reads[key]):
                 later = any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops[place:])
                 contradiction = ("future-read" if later else "internal", key, value)
-    return Body(reads, writes, contradiction)
+    return Effect(reads, writes, contradiction)
 
 
 class Problem:
@@ -78,7 +78,7 @@ class Problem:
 
     def __init__(self, txns: Sequence[Txn]) -> None:
         self.txns = txns
-        self.bodies = [body_of(txn) for txn in txns]
+        self.bodies = [external_effect(txn) for txn in txns]
         self.findings: list[Finding] = []
         self._finals: dict[tuple[Hashable, Hashable], list[int]] = {}  # (key, value) -> its possible writers
         for txn, body in zip(txns, self.bodies):

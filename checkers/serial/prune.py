@@ -20,19 +20,19 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.events import Events
-from splitbrain.checkers.serial.guess import cycle_free_order
+from splitbrain.checkers.serial.event_graph import EventGraph
+from splitbrain.checkers.serial.guess import topological_order
 
 if TYPE_CHECKING:
     import numpy as np
 
-MOST_PAIRS = 4_000_000  # with more pairs, or more bits, pruning is skipped and the search decides them
-MOST_BITS = 1 << 31
-FEW = 3_000  # up to this many pairs plain Python is faster than importing numpy
-FRUITFUL = 20  # continue while a round settles at least one in 20 open pairs, or any if few are open
+MAX_PAIRS = 4_000_000  # with more pairs, or more bits, pruning is skipped and the search decides them
+MAX_BITS = 1 << 31
+MAX_PLAIN_PAIRS = 3_000  # up to this many pairs plain Python is faster than importing numpy
+MIN_PROGRESS_RATIO = 20  # continue while a round settles at least one in 20 open pairs, or any if few are open
 
 
-class Settled(NamedTuple):
+class SettledPair(NamedTuple):
     """A pair of chains whose order was forced in the given round: `first` precedes `second`."""
 
     first: Chain
@@ -40,7 +40,7 @@ class Settled(NamedTuple):
     round: int
 
 
-class Pruned:
+class PrunedGraph:
     """The certain edges of `events` together with those of the settled pairs.
 
     source, target, tag  per edge; tag is -1 for an edge of `events`, else -2 - the index of its pair in `settled`
@@ -48,20 +48,20 @@ class Pruned:
     dead                 a pair for which neither order is possible, or None
     """
 
-    def __init__(self, events: Events) -> None:
+    def __init__(self, events: EventGraph) -> None:
         self.events = events
         self.source, self.target = list(events.source), list(events.target)
         self.tag = [-1] * len(self.source)
-        self.settled: list[Settled] = []
+        self.settled: list[SettledPair] = []
         self.dead: tuple[Chain, Chain] | None = None
-        self.order = cycle_free_order(len(events.txn), self.source, self.target)
+        self.order = topological_order(len(events.txn), self.source, self.target)
         keys = [chains for chains in events.chains.by_key.values() if len(chains) > 1]
         candidates = [chain for chains in keys for chain in chains]
         pairs = sum(len(chains) ** 2 // 2 for chains in keys)
-        if pairs and pairs <= MOST_PAIRS and len(self.order) == len(events.txn) and 4 * len(candidates) * len(events.txn) <= MOST_BITS:
-            self._run(_few_pairs(keys) if pairs <= FEW else ManyPairs(events, candidates), candidates)
+        if pairs and pairs <= MAX_PAIRS and len(self.order) == len(events.txn) and 4 * len(candidates) * len(events.txn) <= MAX_BITS:
+            self._run(_list_pairs(keys) if pairs <= MAX_PLAIN_PAIRS else ArrayPairs(events, candidates), candidates)
 
-    def _run(self, pairs: FewPairs | ManyPairs, candidates: Sequence[Chain]) -> None:
+    def _run(self, pairs: PlainPairs | ArrayPairs, candidates: Sequence[Chain]) -> None:
         """Run rounds while they settle enough pairs."""
         count = 0
         while True:
@@ -75,14 +75,14 @@ class Pruned:
                     self.source.append(source)
                     self.target.append(target)
                     self.tag.append(-2 - len(self.settled))
-                self.settled.append(Settled(*pair, count))
+                self.settled.append(SettledPair(*pair, count))
             if not found.news:
                 return
-            self.order = cycle_free_order(len(self.events.txn), self.source, self.target)
-            if len(self.order) < len(self.events.txn) or (found.left > FEW and len(found.news) * FRUITFUL < found.left):
+            self.order = topological_order(len(self.events.txn), self.source, self.target)
+            if len(self.order) < len(self.events.txn) or (found.left > MAX_PLAIN_PAIRS and len(found.news) * MIN_PROGRESS_RATIO < found.left):
                 return
 
-    def supporting_pairs(self, tags: Iterable[int]) -> list[Settled]:
+    def supporting_pairs(self, tags: Iterable[int]) -> list[SettledPair]:
         """Return the settled pairs behind these edge tags and all pairs that they depend on, in the order in which they were settled."""
         numbers = {-2 - tag for tag in tags if tag < -1}
         waiting = sorted(numbers)
@@ -100,11 +100,11 @@ class Pruned:
         for source, target, tag in zip(self.source, self.target, self.tag):
             if tag == -1 or self.settled[-2 - tag].round < before:
                 out.setdefault(source, []).append((target, tag))
-        paths = [_path(out, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
+        paths = [_find_path_tags(out, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
         return min((path for path in paths if path is not None), key=len)
 
 
-def _path(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
+def _find_path_tags(out: dict[int, list[tuple[int, int]]], start: int, end: int) -> list[int] | None:
     """Return the edge tags of a shortest path, [] from a node to itself, or None if there is no path."""
     parent: dict[int, tuple[int, int]] = {}
     layer = [start]
@@ -133,11 +133,11 @@ class Closure:
     place   end node -> its position in the topological order
     """
 
-    def __init__(self, pruned: Pruned, chains: Iterable[Chain]) -> None:
+    def __init__(self, pruned: PrunedGraph, chains: Iterable[Chain]) -> None:
         self.events = pruned.events
         self.column: dict[int, int] = {}
         for chain in chains:
-            for node in ends(self.events, chain):
+            for node in end_nodes(self.events, chain):
                 self.column.setdefault(node, len(self.column))
         out: list[list[int]] = [[] for _ in range(len(self.events.txn))]
         for source, target in zip(pruned.source, pruned.target):
@@ -155,7 +155,7 @@ class Closure:
         return bool(self.reach[source] >> self.column[target] & 1)
 
 
-def ends(events: Events, chain: Chain) -> tuple[int, int, int, int]:
+def end_nodes(events: EventGraph, chain: Chain) -> tuple[int, int, int, int]:
     """Return a chain's end nodes: the start and commit of its first writer, the commit of its last, and its readers' node.
 
     Without readers, the last commit is repeated.
@@ -164,7 +164,7 @@ def ends(events: Events, chain: Chain) -> tuple[int, int, int, int]:
     return events.start[chain.head], events.commit[chain.head], last, events.readers.get(chain.number, last)
 
 
-class Judged(NamedTuple):
+class RoundResult(NamedTuple):
     """The result of one round.
 
     dead  a pair for which neither order is possible, or None
@@ -177,17 +177,17 @@ class Judged(NamedTuple):
     left: int
 
 
-def _few_pairs(keys: Iterable[Sequence[Chain]]) -> FewPairs:
-    return FewPairs([(a, b) for chains in keys for i, a in enumerate(chains) if not a.initial for b in chains[i + 1 :]])
+def _list_pairs(keys: Iterable[Sequence[Chain]]) -> PlainPairs:
+    return PlainPairs([(a, b) for chains in keys for i, a in enumerate(chains) if not a.initial for b in chains[i + 1 :]])
 
 
-class FewPairs:
+class PlainPairs:
     """The open pairs, tested in plain Python."""
 
     def __init__(self, pairs: list[tuple[Chain, Chain]]) -> None:
         self._pairs = pairs
 
-    def run_round(self, closure: Closure) -> Judged:
+    def run_round(self, closure: Closure) -> RoundResult:
         """Check all remaining pairs once."""
         left: list[tuple[Chain, Chain]] = []
         newly_settled: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]] = []
@@ -198,7 +198,7 @@ class FewPairs:
                 if not any(closure.reaches(t, s) for s, t, _ in closure.events.edges_if_before(*order))
             ]
             if not orders:
-                return Judged(pair, [], 0)
+                return RoundResult(pair, [], 0)
             if len(orders) == 2:
                 left.append(pair)
                 continue
@@ -206,10 +206,10 @@ class FewPairs:
             if edges:
                 newly_settled.append((orders[0], edges))
         self._pairs = left
-        return Judged(None, newly_settled, len(left))
+        return RoundResult(None, newly_settled, len(left))
 
 
-class ManyPairs:
+class ArrayPairs:
     """The open pairs, tested with numpy. Pair i is (chains[_a[i]], chains[_b[i]]).
 
     _ends    the four end nodes of each chain, one row for each kind
@@ -218,11 +218,11 @@ class ManyPairs:
     _known   per key: a matrix of the orders settled so far
     """
 
-    def __init__(self, events: Events, chains: Sequence[Chain]) -> None:
+    def __init__(self, events: EventGraph, chains: Sequence[Chain]) -> None:
         import numpy as np
 
         self._chains = chains
-        self._ends = np.array([ends(events, chain) for chain in chains]).T
+        self._ends = np.array([end_nodes(events, chain) for chain in chains]).T
         self._read = np.array([chain.number in events.readers for chain in chains])
         firsts, seconds, at = [], [], 0
         self._starts: list[int] = []
@@ -238,7 +238,7 @@ class ManyPairs:
             at += count
         self._a, self._b = np.concatenate(firsts), np.concatenate(seconds)
 
-    def run_round(self, closure: Closure) -> Judged:
+    def run_round(self, closure: Closure) -> RoundResult:
         """Check all remaining pairs once."""
         import numpy as np
 
@@ -257,7 +257,7 @@ class ManyPairs:
         not_ab = reach(head_start[b], last[a]) | (self._read[a] & reach(head_commit[b], readers[a]))
         not_ba = reach(head_start[a], last[b]) | (self._read[b] & reach(head_commit[a], readers[b]))
         if (dead := np.flatnonzero(not_ab & not_ba)).size:
-            return Judged((self._chains[a[dead[0]]], self._chains[b[dead[0]]]), [], 0)
+            return RoundResult((self._chains[a[dead[0]]], self._chains[b[dead[0]]]), [], 0)
         one = not_ab | not_ba
         first, second = np.where(not_ba, a, b)[one], np.where(not_ba, b, a)[one]
         lacks_last = ~reach(last[first], head_start[second])
@@ -270,7 +270,7 @@ class ManyPairs:
             edges += [(int(self._ends[3, x]), int(self._ends[1, y]))] if lacks_read[at] else []
             newly_settled.append(((self._chains[x], self._chains[y]), edges))
         self._a, self._b = a[~one], b[~one]
-        return Judged(None, newly_settled, len(self._a))
+        return RoundResult(None, newly_settled, len(self._a))
 
     def _is_direct(self, first: np.ndarray, second: np.ndarray, closure: Closure) -> np.ndarray:
         """Return a mask of the settled pairs that do not follow from two others through a chain between them in the current order."""

@@ -11,20 +11,20 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
 from splitbrain.checkers.serial.chains import Chain
-from splitbrain.checkers.serial.choices import Before, Choices, Committed, Overwritten, Saw
-from splitbrain.checkers.serial.events import HELPER, INSIDE, Events, Why
-from splitbrain.checkers.serial.guess import cycle_free_order
-from splitbrain.checkers.serial.ordered import SURE, Ordered
+from splitbrain.checkers.serial.choices import ChainOrder, Choices, Committed, Overwritten, ReadFrom
+from splitbrain.checkers.serial.event_graph import HELPER, START_TO_COMMIT, EventGraph, EdgeReason
+from splitbrain.checkers.serial.guess import topological_order
+from splitbrain.checkers.serial.incremental_order import CERTAIN, OrderedGraph
 from splitbrain.checkers.serial.problem import Read
-from splitbrain.checkers.serial.prune import Pruned
-from splitbrain.checkers.serial.search import Cycle, Search
+from splitbrain.checkers.serial.prune import PrunedGraph
+from splitbrain.checkers.serial.solver import CycleClause, Solver
 from splitbrain.checkers.transactions.edges import RW, WR
 
-TRIES, TRY_BUDGET = 200, 2_000  # attempts to drop a choice, and conflicts for each; beyond them a witness may not be minimal
-NEAR = 4_000  # the shortest cycle is searched for through at most this many nodes
+MAX_DROP_ATTEMPTS, TRY_BUDGET = 200, 2_000  # attempts to drop a choice, and conflicts for each; beyond them a witness may not be minimal
+MAX_CYCLE_STARTS = 4_000  # the shortest cycle is searched for through at most this many nodes
 
 
-Item = Before | Read | Overwritten
+Item = ChainOrder | Read | Overwritten
 
 
 class Step(NamedTuple):
@@ -37,11 +37,11 @@ class Step(NamedTuple):
     source: int
 
 
-class Ring(NamedTuple):
+class ConditionalCycle(NamedTuple):
     """A cycle of steps that exists if all conditions in `when` are met, each given as (choice, whether it is true)."""
 
     steps: tuple[Step, ...]
-    when: tuple[tuple[Before | Saw | Committed, bool], ...]
+    when: tuple[tuple[ChainOrder | ReadFrom | Committed, bool], ...]
 
 
 class Refutation(NamedTuple):
@@ -52,12 +52,12 @@ class Refutation(NamedTuple):
     chains  the chains that the choices mention, by number
     """
 
-    rings: tuple[Ring, ...]
+    rings: tuple[ConditionalCycle, ...]
     reads: tuple[Read, ...]
     chains: dict[int, Chain]
 
 
-def _shortest(source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]) -> list[tuple[int, int, int]]:
+def _find_shortest_cycle(source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]) -> list[tuple[int, int, int]]:
     """Return the edges (source, target, tag) of a shortest cycle. `outside` are nodes known to be on no cycle."""
     out: dict[int, list[int]] = {}
     tags: dict[tuple[int, int], int] = {}
@@ -66,15 +66,15 @@ def _shortest(source: Sequence[int], target: Sequence[int], tag: Sequence[int], 
             out.setdefault(a, []).append(b)
             tags[a, b] = max(mark, tags.get((a, b), mark))
     best: list[int] | None = None
-    for start in _core(out)[:NEAR]:
-        cycle = _ring_through(out, start, None if best is None else len(best))
+    for start in _trim_to_cycles(out)[:MAX_CYCLE_STARTS]:
+        cycle = _cycle_through(out, start, None if best is None else len(best))
         if cycle is not None:
             best = cycle
     assert best is not None, "what is left after all that can be ordered has a cycle"
     return [(a, b, tags[a, b]) for a, b in zip(best, [*best[1:], best[0]])]
 
 
-def _core(out: dict[int, list[int]]) -> list[int]:
+def _trim_to_cycles(out: dict[int, list[int]]) -> list[int]:
     """Return the sorted nodes that may be on a cycle, by repeatedly removing nodes without outgoing edges."""
     into: dict[int, list[int]] = {}
     left = {node: len(following) for node, following in out.items()}
@@ -90,7 +90,7 @@ def _core(out: dict[int, list[int]]) -> list[int]:
     return sorted(node for node, count in left.items() if count)
 
 
-def _ring_through(out: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
+def _cycle_through(out: dict[int, list[int]], start: int, shorter_than: int | None) -> list[int] | None:
     """Return a shortest cycle through `start` if it has fewer than `shorter_than` nodes, else None."""
     parent: dict[int, int] = {}
     layer, length = [start], 1
@@ -110,56 +110,56 @@ def _ring_through(out: dict[int, list[int]], start: int, shorter_than: int | Non
     return None
 
 
-def refute_settled(pruned: Pruned) -> Refutation:
+def refute_pruned(pruned: PrunedGraph) -> Refutation:
     """Return the refutation when pruning found a cycle, or a pair for which neither order is possible."""
     events = pruned.events
     if pruned.dead is not None:
         a, b = pruned.dead
         last = pruned.settled[-1].round + 1 if pruned.settled else 1
         tags = [tag for pair in ((a, b), (b, a)) for tag in pruned.forbidding_path(*pair, last)]
-        return _minimal(events, [_before(a, b), *_settled(pruned, tags)])
-    edges = _shortest(pruned.source, pruned.target, pruned.tag, frozenset(pruned.order))
+        return _minimize(events, [_chain_order(a, b), *_settled_choices(pruned, tags)])
+    edges = _find_shortest_cycle(pruned.source, pruned.target, pruned.tag, frozenset(pruned.order))
     tags = [tag for _, _, tag in edges]
-    if all(tag == SURE for tag in tags):
-        return Refutation((Ring(tuple(_steps(events, edges, None)), ()),), (), {})
-    return _minimal(events, _settled(pruned, tags))
+    if all(tag == CERTAIN for tag in tags):
+        return Refutation((ConditionalCycle(tuple(_to_steps(events, edges, None)), ()),), (), {})
+    return _minimize(events, _settled_choices(pruned, tags))
 
 
-def refute(choices: Choices, pruned: Pruned) -> Refutation:
+def refute_choices(choices: Choices, pruned: PrunedGraph) -> Refutation:
     """Return the refutation when the solver found the choices contradictory."""
     assert choices.search.failed is not None
-    cycles = [clause for clause in map(choices.search.clauses.__getitem__, choices.search.failed) if isinstance(clause, Cycle)]
+    cycles = [clause for clause in map(choices.search.clauses.__getitem__, choices.search.failed) if isinstance(clause, CycleClause)]
     tags = [literal for cycle in cycles for _, _, literal in cycle.edges if literal < 0]
-    return _minimal(choices.events, list(dict.fromkeys([*_settled(pruned, tags), *_items(choices)])))
+    return _minimize(choices.events, list(dict.fromkeys([*_settled_choices(pruned, tags), *_used_choices(choices)])))
 
 
-def _settled(pruned: Pruned, tags: Iterable[int]) -> list[Item]:
-    return [_before(one.first, one.second) for one in pruned.supporting_pairs(tags)]
+def _settled_choices(pruned: PrunedGraph, tags: Iterable[int]) -> list[Item]:
+    return [_chain_order(one.first, one.second) for one in pruned.supporting_pairs(tags)]
 
 
-def _before(a: Chain, b: Chain) -> Before:
-    return Before(min(a.number, b.number), max(a.number, b.number))
+def _chain_order(a: Chain, b: Chain) -> ChainOrder:
+    return ChainOrder(min(a.number, b.number), max(a.number, b.number))
 
 
-def _minimal(events: Events, items: list[Item]) -> Refutation:
+def _minimize(events: EventGraph, items: list[Item]) -> Refutation:
     """Drop the choices that the contradiction does not need, and express it in terms of transactions."""
-    order = cycle_free_order(len(events.txn), events.source, events.target)
-    graph = Ordered(order, events.source, events.target, [SURE] * len(events.source))
-    choices = _again(events, graph, items, None)
+    order = topological_order(len(events.txn), events.source, events.target)
+    graph = OrderedGraph(order, events.source, events.target, [CERTAIN] * len(events.source))
+    choices = _solve_subset(events, graph, items, None)
     assert choices is not None, "what contradicted itself contradicts itself again"
-    items, tries = _items(choices), 0
+    items, tries = _used_choices(choices), 0
     for item in list(items):
-        if tries == TRIES:
+        if tries == MAX_DROP_ATTEMPTS:
             break
         if item in items:
             tries += 1
-            smaller = _again(events, graph, [other for other in items if other != item], TRY_BUDGET)
+            smaller = _solve_subset(events, graph, [other for other in items if other != item], TRY_BUDGET)
             if smaller is not None:
-                choices, items = smaller, _items(smaller)
-    return _told(choices)
+                choices, items = smaller, _used_choices(smaller)
+    return _build_refutation(choices)
 
 
-def _items(choices: Choices) -> list[Item]:
+def _used_choices(choices: Choices) -> list[Item]:
     """Return the choices that the contradiction depends on, in the order in which they were created."""
     assert choices.search.failed is not None
     used: set[int] = set()
@@ -168,18 +168,18 @@ def _items(choices: Choices) -> list[Item]:
     items: dict[Item, None] = {}
     for number in sorted(used):
         choice = choices.all[number]
-        if isinstance(choice, Saw):
-            items[_read(choices, choice)] = None
+        if isinstance(choice, ReadFrom):
+            items[_find_read(choices, choice)] = None
         elif not isinstance(choice, Committed):
             items[choice] = None
     return list(items)
 
 
-def _read(choices: Choices, saw: Saw) -> Read:
+def _find_read(choices: Choices, saw: ReadFrom) -> Read:
     return next(read for read in choices.events.problem.reads[saw.reader] if read.key == saw.key)
 
 
-def _again(events: Events, graph: Ordered, items: Sequence[Item], budget: int | None) -> Choices | None:
+def _solve_subset(events: EventGraph, graph: OrderedGraph, items: Sequence[Item], budget: int | None) -> Choices | None:
     """Solve with only these choices. Return them if they are contradictory, or None if they are not or the budget runs out."""
     graph.truncate_edges(graph.sure)
     fresh, chains = Choices(events, graph), events.chains.all
@@ -187,47 +187,47 @@ def _again(events: Events, graph: Ordered, items: Sequence[Item], budget: int | 
         if isinstance(item, Read):
             fresh.add_read_choice(item)
     for item in items:
-        if isinstance(item, Before):
+        if isinstance(item, ChainOrder):
             fresh.order_literal(chains[item.first], chains[item.second])
     for item in items:
-        if isinstance(item, Overwritten) and item.saw in fresh.number and _caused(fresh, item):
+        if isinstance(item, Overwritten) and item.saw in fresh.number and _has_required_order(fresh, item):
             fresh.add_overwritten(item.saw, item.writer)
     return fresh if fresh.search.run(budget) is False else None
 
 
-def _caused(choices: Choices, item: Overwritten) -> bool:
+def _has_required_order(choices: Choices, item: Overwritten) -> bool:
     """Return whether the order of chains that this edge depends on, if any, is among the choices."""
     before = choices.required_order(item)
     return before is None or before in choices.number
 
 
-def _told(choices: Choices) -> Refutation:
-    rings: list[Ring] = []
+def _build_refutation(choices: Choices) -> Refutation:
+    rings: list[ConditionalCycle] = []
     chains: dict[int, Chain] = {}
-    for clause in _needed(choices):
-        when: dict[tuple[Before | Saw | Committed, bool], None] = {}
-        for literal in sorted({literal for _, _, literal in clause.edges if literal != SURE}):
+    for clause in _minimal_cycles(choices):
+        when: dict[tuple[ChainOrder | ReadFrom | Committed, bool], None] = {}
+        for literal in sorted({literal for _, _, literal in clause.edges if literal != CERTAIN}):
             for cause in choices.underlying_literals(literal):
                 choice = choices.all[cause >> 1]
                 assert not isinstance(choice, Overwritten)
                 when[choice, not cause & 1] = None
-                if isinstance(choice, Before):
+                if isinstance(choice, ChainOrder):
                     chains |= {chain: choices.events.chains.all[chain] for chain in choice}
-        rings.append(Ring(tuple(_steps(choices.events, clause.edges, choices)), tuple(when)))
-    reads = dict.fromkeys(_read(choices, choice) for choice in choices.all if isinstance(choice, Saw))
+        rings.append(ConditionalCycle(tuple(_to_steps(choices.events, clause.edges, choices)), tuple(when)))
+    reads = dict.fromkeys(_find_read(choices, choice) for choice in choices.all if isinstance(choice, ReadFrom))
     return Refutation(tuple(rings), tuple(reads), chains)
 
 
-def _needed(choices: Choices) -> list[Cycle]:
+def _minimal_cycles(choices: Choices) -> list[CycleClause]:
     """Return the cycles of the contradiction, without those that it does not need."""
     search = choices.search
     assert search.failed is not None
-    given = [clause for clause, learned in zip(search.clauses, search.derived_from) if not learned and not isinstance(clause, Cycle)]
-    cycles = [clause for clause in map(search.clauses.__getitem__, search.failed) if isinstance(clause, Cycle)]
+    given = [clause for clause, learned in zip(search.clauses, search.derived_from) if not learned and not isinstance(clause, CycleClause)]
+    cycles = [clause for clause in map(search.clauses.__getitem__, search.failed) if isinstance(clause, CycleClause)]
     for cycle in list(cycles):
         remaining = [other for other in cycles if other is not cycle]
         # A solver without a graph tests whether the remaining clauses are contradictory on their own.
-        solver = Search(Ordered([], [], [], []), lambda _: False)
+        solver = Solver(OrderedGraph([], [], [], []), lambda _: False)
         for _ in search.value:
             solver.add_variable()
         for clause in [*given, *remaining]:
@@ -237,13 +237,13 @@ def _needed(choices: Choices) -> list[Cycle]:
     return cycles
 
 
-def _steps(events: Events, edges: Sequence[tuple[int, int, int]], choices: Choices | None) -> list[Step]:
+def _to_steps(events: EventGraph, edges: Sequence[tuple[int, int, int]], choices: Choices | None) -> list[Step]:
     """Convert edges between events to steps between transactions.
 
     A path through helpers becomes one step, and an edge from a transaction's start to its commit becomes none.
     """
-    sure: dict[tuple[int, int], Why] = {}
-    wanted = {edge[:2] for edge in edges if edge[2] == SURE}
+    sure: dict[tuple[int, int], EdgeReason] = {}
+    wanted = {edge[:2] for edge in edges if edge[2] == CERTAIN}
     for source, target, why in zip(events.source, events.target, events.why):
         if (source, target) in wanted and ((source, target) not in sure or why.kind < sure[source, target].kind):
             sure[source, target] = why
@@ -252,23 +252,23 @@ def _steps(events: Events, edges: Sequence[tuple[int, int, int]], choices: Choic
     first = events.txn[edges[at][0]]
     for source, target, literal in [*edges[at:], *edges[:at]]:
         second = events.txn[target]
-        why = sure[source, target] if literal == SURE else _why(choices, source, target, literal)
+        why = sure[source, target] if literal == CERTAIN else _edge_reason(choices, source, target, literal)
         if second != HELPER:
-            if why.kind != INSIDE:
+            if why.kind != START_TO_COMMIT:
                 steps.append(Step(first, why.kind, second, why.key, why.source))
             first = second
     lowest = min(range(len(steps)), key=lambda i: steps[i].first)
     return steps[lowest:] + steps[:lowest]
 
 
-def _why(choices: Choices | None, source: int, target: int, literal: int) -> Why:
+def _edge_reason(choices: Choices | None, source: int, target: int, literal: int) -> EdgeReason:
     assert choices is not None
     choice = choices.all[literal >> 1]
-    if isinstance(choice, Before):
+    if isinstance(choice, ChainOrder):
         a, b = (choices.events.chains.all[chain] for chain in choice)
         pair = (b, a) if literal & 1 else (a, b)
         return next(why for s, t, why in choices.events.edges_if_before(*pair) if (s, t) == (source, target))
-    if isinstance(choice, Saw):
-        return Why(WR, choice.key, choice.writer)
+    if isinstance(choice, ReadFrom):
+        return EdgeReason(WR, choice.key, choice.writer)
     assert isinstance(choice, Overwritten)
-    return Why(RW, choice.saw.key, choice.saw.writer)
+    return EdgeReason(RW, choice.saw.key, choice.saw.writer)

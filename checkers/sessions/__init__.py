@@ -9,13 +9,13 @@ Source: Terry et al., Session guarantees for weakly consistent replicated data, 
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"sessions": Model("", [CheckerSpec("sessions")])}
 
-__getattr__ = late(
+__getattr__ = lazy_getattr(
     __name__,
     MonotonicReads="checker",
     MonotonicWrites="checker",

@@ -10,32 +10,32 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.conventions import NIL_HELP, noted, of_registers, refuse_nil
-from splitbrain.checkers.findings import unordered
+from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
-from splitbrain.checkers.linearizable.strict import Strict
-from splitbrain.checkers.models import model_named, strongest, table, weakest
+from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
+from splitbrain.checkers.models import model_named, strongest, load_model_table, weakest
 from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sessions import monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads
-from splitbrain.checkers.sessions.guarantee import Broken
-from splitbrain.checkers.sessions.story import tell
-from splitbrain.checkers.sessions.versions import KeyVersions, by_key, versions_seen
-from splitbrain.checkers.settings import refuse_nonsense
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.sessions.guarantee import Violation
+from splitbrain.checkers.sessions.explanation import build_anomaly
+from splitbrain.checkers.sessions.versions import KeyVersions, build_key_versions, identify_versions
+from splitbrain.checkers.options import validate_options
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.util.formatting import format_count
 
-SHOWN = 8
-VERSIONS = ("session", "realtime", "ext")
+MAX_REPORTED = 8
+VERSION_ORDERS = ("session", "realtime", "ext")
 
 
 class Guarantee(NamedTuple):
     """The two functions of a guarantee's module: one yields the violations on a key, the other counts the pairs of operations checked."""
 
-    violations: Callable[[KeyVersions, bool], Iterator[Broken]]
+    violations: Callable[[KeyVersions, bool], Iterator[Violation]]
     pairs: Callable[[KeyVersions], int]
 
 
@@ -45,7 +45,7 @@ GUARANTEES = {
 }
 
 
-class _Sessions:
+class _SessionChecker:
     """Base class of the checkers. `guarantees` names those to check; the options are described in `options`."""
 
     name: ClassVar[str] = ""
@@ -69,11 +69,11 @@ class _Sessions:
         failed_cas: str = "nothing",
         nil: str = "value",
     ) -> None:
-        refuse_nil(nil)
+        validate_nil(nil)
         self.nil = nil
-        if versions not in VERSIONS:
-            raise UsageError(f"versions are not ordered by {versions!r}", way_out=f"choose one of: {', '.join(VERSIONS)}")
-        refuse_nonsense(keyed=keyed, failed_cas=failed_cas)
+        if versions not in VERSION_ORDERS:
+            raise UsageError(f"versions are not ordered by {versions!r}", way_out=f"choose one of: {', '.join(VERSION_ORDERS)}")
+        validate_options(keyed=keyed, failed_cas=failed_cas)
         if not isinstance(one_order, bool):
             raise UsageError(f"one_order is {one_order!r}", way_out="say true or false")
         self.versions, self.one_order, self.register, self.keyed, self.failed_cas = versions, one_order, register, keyed, failed_cas
@@ -84,16 +84,16 @@ class _Sessions:
 
         The counts are of (process, key) pairs. Facts: {"pairs": {guarantee: n}, "keys": n}.
         """
-        if self.versions == "realtime" and (verdict := unordered(history)) is not None:
+        if self.versions == "realtime" and (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        history = noted(history, self.nil)
+        history = apply_nil_option(history, self.nil)
         program = read_program(history, self.keyed, "nothing", self.register, self.initial)
         sources = Sources(program)
         revisions = self._read_revisions(history, program) if self.versions == "ext" else None
-        seen = versions_seen(program, sources, revisions)
+        seen = identify_versions(program, sources, revisions)
         if self.versions != "ext" and sources.unwritten:
             return self._report_garbage_reads(program, sources)
-        keys = by_key(program, seen, self.versions)
+        keys = build_key_versions(program, seen, self.versions)
         pairs = {name: sum(map(GUARANTEES[name].pairs, keys)) for name in self.guarantees}
         broken = {name: [found for one in keys for found in GUARANTEES[name].violations(one, self.one_order)] for name in self.guarantees}
         verdict = self._verdict(program, broken, pairs, self._find_ambiguous_reads(program, seen))
@@ -102,7 +102,7 @@ class _Sessions:
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
-        return of_registers(history, verdict, thaw(self.initial), self.nil)
+        return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
     def _find_ambiguous_reads(self, program: Program, seen: Any) -> list[int]:
         return [place for place, node in enumerate(program.nodes) if node.reads and place not in seen.read]
@@ -117,19 +117,19 @@ class _Sessions:
                 revisions[call.invoke.index] = revision
         return {place: revisions[node.op.index] for place, node in enumerate(program.nodes) if node.op.index in revisions}
 
-    def _verdict(self, program: Program, broken: dict[str, list[Broken]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
+    def _verdict(self, program: Program, broken: dict[str, list[Violation]], pairs: dict[str, int], ambiguous: list[int]) -> Verdict:
         bad = [name for name in self.guarantees if broken[name]]
         if bad:
             shown = [
-                self._build_anomaly(program, one) for name in bad for one in sorted(broken[name], key=lambda one: len(one.circle))[:SHOWN]
+                self._build_anomaly(program, one) for name in bad for one in sorted(broken[name], key=lambda one: len(one.circle))[:MAX_REPORTED]
             ]
             counts = {name: len(broken[name]) for name in bad}
             holds = [name for name in self.guarantees if not broken[name] and pairs[name]] if not ambiguous else []
-            names = {model for model, implied in table().implies.items() if implied & set(bad)}
+            names = {model for model, implied in load_model_table().implies.items() if implied & set(bad)}
             return Verdict(False, anomalies=shown, counts=counts, not_models=weakest(names), holds=holds)
         if ambiguous:
             node = program.nodes[ambiguous[0]]
-            saw = f"{counted(len(ambiguous), 'operation')} saw a value whose version is not certain"
+            saw = f"{format_count(len(ambiguous), 'operation')} saw a value whose version is not certain"
             reason = f"{saw} (first: {node.text()}); nothing certain is wrong"
             return Verdict("unknown", reason=reason)
         untested = [name for name in self.guarantees if not pairs[name]]
@@ -138,16 +138,16 @@ class _Sessions:
             return Verdict("unknown", reason=reason, holds=[name for name in self.guarantees if pairs[name]])
         return Verdict(True, holds=list(self.guarantees))
 
-    def _build_anomaly(self, program: Program, broken: Broken) -> Anomaly:
-        anomaly = tell(program, broken)
+    def _build_anomaly(self, program: Program, broken: Violation) -> Anomaly:
+        anomaly = build_anomaly(program, broken)
         anomaly.witness |= {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial), "one_order": self.one_order}
         return anomaly
 
     def _report_garbage_reads(self, program: Program, sources: Sources) -> Verdict:
         """Return the verdict for reads of values that were never written, which violate every model of a register."""
-        names = sorted(model for model, implied in table().implies.items() if implied & set(GUARANTEES))
+        names = sorted(model for model, implied in load_model_table().implies.items() if implied & set(GUARANTEES))
         anomalies = []
-        for place in sources.unwritten[:SHOWN]:
+        for place in sources.unwritten[:MAX_REPORTED]:
             node = program.nodes[place]
             message = f"{node.text()}, but {show(node.op.a)} was never written (or only by a write that certainly failed)."
             ops = [index for index in (node.op.index, node.op.done) if index >= 0]
@@ -157,35 +157,35 @@ class _Sessions:
         return Verdict(False, anomalies=anomalies, counts=counts, not_models=weakest(names))
 
 
-class MonotonicReads(_Sessions):
+class MonotonicReads(_SessionChecker):
     """Checks monotonic reads only."""
 
     name = "monotonic-reads"
     guarantees = (monotonic_reads.NAME,)
 
 
-class MonotonicWrites(_Sessions):
+class MonotonicWrites(_SessionChecker):
     """Checks monotonic writes only."""
 
     name = "monotonic-writes"
     guarantees = (monotonic_writes.NAME,)
 
 
-class ReadYourWrites(_Sessions):
+class ReadYourWrites(_SessionChecker):
     """Checks read your writes only."""
 
     name = "read-your-writes"
     guarantees = (read_your_writes.NAME,)
 
 
-class WritesFollowReads(_Sessions):
+class WritesFollowReads(_SessionChecker):
     """Checks writes follow reads only."""
 
     name = "writes-follow-reads"
     guarantees = (writes_follow_reads.NAME,)
 
 
-class Sessions(_Sessions):
+class Sessions(_SessionChecker):
     """Checks all four guarantees, and also PRAM and causal consistency, which demand more than the four together."""
 
     name = "sessions"
@@ -194,7 +194,7 @@ class Sessions(_Sessions):
     def check(self, history: History, context: CheckContext) -> Verdict:
         """Return the verdict, whose models include PRAM and causal. If --consistency names a model, only that one decides validity."""
         wanted = model_named(context.expected, transactions=False) if context.expected else ""
-        implied = table().implies.get(wanted, frozenset())
+        implied = load_model_table().implies.get(wanted, frozenset())
         self.guarantees = tuple(name for name in GUARANTEES if not wanted or name in implied)
         verdict = super().check(history, context)
         if verdict.valid == "unknown" and self._is_linearizable(history):
@@ -218,5 +218,5 @@ class Sessions(_Sessions):
 
     def _is_linearizable(self, history: History) -> bool:
         """Return whether the history is linearizable, which implies all the guarantees."""
-        strict = Strict(self.register, self.keyed, thaw(self.initial), self.failed_cas, nil=self.nil)
+        strict = LinearizabilityCheck(self.register, self.keyed, thaw(self.initial), self.failed_cas, nil=self.nil)
         return strict.check_linearizable(history).valid is True

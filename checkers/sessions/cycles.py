@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from splitbrain.checkers.sessions.versions import Edge, Version
 
 
-def circle(edges: Iterable[Edge]) -> list[Edge] | None:
+def find_version_cycle(edges: Iterable[Edge]) -> list[Edge] | None:
     """Return a shortest cycle of edges, each ending where the next begins. Return None, in linear time, if the versions can be ordered."""
     out: dict[Version, dict[Version, Edge]] = {}
     in_degree: dict[Version, int] = {}
@@ -27,10 +27,10 @@ def circle(edges: Iterable[Edge]) -> list[Edge] | None:
             if not in_degree[newer]:
                 ready.append(newer)
     left = [version for version, count in in_degree.items() if count]
-    return _shortest(left, out) if left else None
+    return _find_shortest_cycle(left, out) if left else None
 
 
-def _shortest(left: list[Version], out: dict[Version, dict[Version, Edge]]) -> list[Edge]:
+def _find_shortest_cycle(left: list[Version], out: dict[Version, dict[Version, Edge]]) -> list[Edge]:
     """Return a shortest cycle among these versions, by a breadth-first search from each."""
     best: list[Edge] = []
     inside = set(left)

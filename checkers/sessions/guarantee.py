@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 from splitbrain.checkers.sessions.versions import Edge
 
 
-class Broken(NamedTuple):
+class Violation(NamedTuple):
     """A violated guarantee.
 
     guarantee  its name

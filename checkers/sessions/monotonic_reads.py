@@ -12,26 +12,26 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from splitbrain.checkers.sessions.cycles import circle
-from splitbrain.checkers.sessions.guarantee import Broken
+from splitbrain.checkers.sessions.cycles import find_version_cycle
+from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import KeyVersions
 
 NAME = "monotonic-reads"
 
 
-def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
+def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each process, or a single one if all must agree on the order (`one_order`)."""
     together = [edge for edges in one.reads.values() for edge in edges]
-    if (found := circle([*one.given, *together])) is None:
+    if (found := find_version_cycle([*one.given, *together])) is None:
         return
     if one_order:
-        yield Broken(NAME, None, one.key, found)
+        yield Violation(NAME, None, one.key, found)
         return
     for process, edges in one.reads.items():
-        if (found := circle([*one.given, *edges])) is not None:
-            yield Broken(NAME, process, one.key, found)
+        if (found := find_version_cycle([*one.given, *edges])) is not None:
+            yield Violation(NAME, process, one.key, found)
 
 
-def pairs(one: KeyVersions) -> int:
+def count_pairs(one: KeyVersions) -> int:
     """Count the pairs of consecutive reads by one process that are checked."""
     return sum(map(len, one.reads.values()))

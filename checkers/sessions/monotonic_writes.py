@@ -12,29 +12,29 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from splitbrain.checkers.sessions.cycles import circle
-from splitbrain.checkers.sessions.guarantee import Broken
+from splitbrain.checkers.sessions.cycles import find_version_cycle
+from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import REVISION, KeyVersions
 
 NAME = "monotonic-writes"
 
 
-def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
+def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each reader, or a single one if all must agree on the order (`one_order`)."""
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     write_order = [*one.order, *one.session]
-    if circle([*write_order, *groups[None]]) is None:
+    if find_version_cycle([*write_order, *groups[None]]) is None:
         return
-    if (found := circle(write_order)) is not None:  # the target's revisions contradict a process's order of writes
-        yield Broken(NAME, None, one.key, found)
+    if (found := find_version_cycle(write_order)) is not None:  # the target's revisions contradict a process's order of writes
+        yield Violation(NAME, None, one.key, found)
         return
     for process, edges in (groups if one_order else one.reads).items():
         if one.unsure if process is None else process in one.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
-        if circle([*one.order, *edges]) is None and (found := circle([*write_order, *edges])) is not None:
-            yield Broken(NAME, process, one.key, found)
+        if find_version_cycle([*one.order, *edges]) is None and (found := find_version_cycle([*write_order, *edges])) is not None:
+            yield Violation(NAME, process, one.key, found)
 
 
-def pairs(one: KeyVersions) -> int:
+def count_pairs(one: KeyVersions) -> int:
     """Count the pairs of writes by one process that could have been seen out of order."""
     return len(one.session) if any(one.reads.values()) or any(edge.rule == REVISION for edge in one.order) else 0

@@ -58,18 +58,18 @@ class KeyVersions(NamedTuple):
     unsure: set[Any]
 
 
-class Seen(NamedTuple):
+class NodeVersions(NamedTuple):
     """The version that each node read, and the version that each wrote. Nodes whose version is unknown are absent."""
 
     read: dict[int, Version]
     wrote: dict[int, Version]
 
 
-def versions_seen(program: Program, sources: Sources, revisions: Mapping[int, int] | None) -> Seen:
+def identify_versions(program: Program, sources: Sources, revisions: Mapping[int, int] | None) -> NodeVersions:
     """Identify the versions by each read's writer or, if `revisions` (node -> revision) is given, by the target's revisions."""
     happened = set(sources.list_certain_writes(program))
     if revisions is None:
-        return Seen(dict(sources.source.items()), {place: place for place in happened})
+        return NodeVersions(dict(sources.source.items()), {place: place for place in happened})
     read: dict[int, Version] = {}
     wrote: dict[int, Version] = {}
     for place, node in enumerate(program.nodes):
@@ -84,10 +84,10 @@ def versions_seen(program: Program, sources: Sources, revisions: Mapping[int, in
                 read[place] = ("revision", revision)
             elif sources.source.get(place) == -1:
                 read[place] = INITIAL
-    return Seen({place: version for place, version in read.items() if version is not None}, wrote)
+    return NodeVersions({place: version for place, version in read.items() if version is not None}, wrote)
 
 
-def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
+def build_key_versions(program: Program, seen: NodeVersions, versions: str) -> list[KeyVersions]:
     """Return the edges of each key, with keys in order of their first operation.
 
     A read is compared only with the process's last write, since its writes are in order. A write is compared with all the process's reads
@@ -108,7 +108,7 @@ def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
             if (wrote := own.get(at)) is not None:
                 key_versions.own.setdefault(node.process, []).append(Edge(seen.wrote[wrote], version, OWN, (wrote, place)))
             last_read[at] = place
-            reads_since_write[at] = _newest([*reads_since_write.get(at, []), place], seen.read, versions)
+            reads_since_write[at] = _keep_newest([*reads_since_write.get(at, []), place], seen.read, versions)
         elif node.reads:
             key_versions.unsure.add(node.process)
         if place in seen.wrote:
@@ -121,26 +121,26 @@ def by_key(program: Program, seen: Seen, versions: str) -> list[KeyVersions]:
             )
             if not node.op.crashed:
                 last_write[at] = place
-                own[at] = _newest([own.get(at, place), place], seen.wrote, versions)[-1]
+                own[at] = _keep_newest([own.get(at, place), place], seen.wrote, versions)[-1]
                 if versions != "ext":
                     reads_since_write[at] = []
     for key_versions in keys.values():
         if versions == "ext":
-            key_versions.order.extend(_by_revision(key_versions, seen))
+            key_versions.order.extend(_make_revision_edges(key_versions, seen))
         elif versions == "realtime":
-            key_versions.order.extend(_by_time(program, sorted({edge.newer for edge in key_versions.order})))
+            key_versions.order.extend(_make_realtime_edges(program, sorted({edge.newer for edge in key_versions.order})))
         key_versions.given.extend([*key_versions.order, *(key_versions.session if versions != "ext" else ())])
     return list(keys.values())
 
 
-def _newest(places: list[int], table: Mapping[int, Version], versions: str) -> list[int]:
+def _keep_newest(places: list[int], table: Mapping[int, Version], versions: str) -> list[int]:
     """Return only the node with the newest version if revisions order the versions, else all the nodes."""
     if versions != "ext":
         return places
     return [max(places, key=lambda place: -1 if table[place] == INITIAL else table[place][1])]
 
 
-def _by_revision(key_versions: KeyVersions, seen: Seen) -> list[Edge]:
+def _make_revision_edges(key_versions: KeyVersions, seen: NodeVersions) -> list[Edge]:
     """Return edges that chain the revisions written or read on the key, in order."""
     groups = [key_versions.order, key_versions.follows, *key_versions.reads.values(), *key_versions.own.values()]
     of_key = {op for edges in groups for edge in edges for op in edge.ops}
@@ -156,7 +156,7 @@ def _by_revision(key_versions: KeyVersions, seen: Seen) -> list[Edge]:
     return found
 
 
-def _by_time(program: Program, writes: list[int]) -> list[Edge]:
+def _make_realtime_edges(program: Program, writes: list[int]) -> list[Edge]:
     """Return the real-time edges between writes, without those that follow by transitivity."""
     found: list[Edge] = []
     by_return = sorted((write for write in writes if not program.nodes[write].op.crashed), key=lambda write: program.nodes[write].op.ret)

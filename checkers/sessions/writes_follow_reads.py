@@ -12,29 +12,29 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from splitbrain.checkers.sessions.cycles import circle
-from splitbrain.checkers.sessions.guarantee import Broken
+from splitbrain.checkers.sessions.cycles import find_version_cycle
+from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import KeyVersions
 
 NAME = "writes-follow-reads"
 
 
-def violations(one: KeyVersions, one_order: bool) -> Iterator[Broken]:
+def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle of the writes alone, or one for each reader (for all together with `one_order`)."""
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     demanded = [*one.given, *one.follows]
-    if circle([*demanded, *groups[None]]) is None:
+    if find_version_cycle([*demanded, *groups[None]]) is None:
         return
-    if (found := circle(demanded)) is not None:
-        yield Broken(NAME, None, one.key, found)
+    if (found := find_version_cycle(demanded)) is not None:
+        yield Violation(NAME, None, one.key, found)
         return
     for process, edges in (groups if one_order else one.reads).items():
         if one.unsure if process is None else process in one.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
-        if circle([*one.given, *edges]) is None and (found := circle([*demanded, *edges])) is not None:
-            yield Broken(NAME, process, one.key, found)
+        if find_version_cycle([*one.given, *edges]) is None and (found := find_version_cycle([*demanded, *edges])) is not None:
+            yield Violation(NAME, process, one.key, found)
 
 
-def pairs(one: KeyVersions) -> int:
+def count_pairs(one: KeyVersions) -> int:
     """Count the pairs of a read and a later write by one process that are checked."""
     return len(one.follows)

@@ -18,13 +18,13 @@ and elements that were never added.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {
     "set": Model("linearizable", [CheckerSpec("set-full", {"mode": "set"})]),
     "set-full": Model("linearizable", [CheckerSpec("set-full")], fits=lambda seen: seen.adds and not seen.counts),
 }
 
-__getattr__ = late(__name__, SetFull="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, SetFull="checker", verify_witness="witness")

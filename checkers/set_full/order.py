@@ -19,7 +19,7 @@ from collections.abc import Hashable
 from itertools import pairwise
 from typing import NamedTuple
 
-from splitbrain.checkers.set_full.calls import Calls, Read
+from splitbrain.checkers.set_full.operations import SetOperations, Read
 from splitbrain.checkers.set_full.sweep import Sweep
 
 
@@ -32,12 +32,12 @@ class Contradiction(NamedTuple):
     known: int = 0
 
 
-def contradiction(calls: Calls, sweep: Sweep) -> Contradiction | None:
+def find_contradiction(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Return the first contradiction, or None."""
-    return _order(calls, sweep) or _fork(calls, sweep)
+    return _find_misordered(calls, sweep) or _find_fork(calls, sweep)
 
 
-def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
+def _find_misordered(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `order`. Only adds invoked during the read, and elements that became known during it, can show a violation."""
     first, last = min((read.call for read in calls.reads), default=0), max((read.ret for read in calls.reads), default=0)
     begun = sorted(
@@ -63,18 +63,18 @@ def _order(calls: Calls, sweep: Sweep) -> Contradiction | None:
     return None
 
 
-def _fork(calls: Calls, sweep: Sweep) -> Contradiction | None:
+def _find_fork(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `fork`: sorted by size, each read must include the one before it."""
     removable = calls.removes.keys()
     contents = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
     contents.sort(key=lambda pair: len(pair[1]))
     for (smaller, fewer), (larger, more) in pairwise(contents):
         if not frozenset(more).issuperset(fewer):
-            first = _earliest(frozenset(fewer).difference(more), sweep)
-            second = _earliest(frozenset(more).difference(fewer), sweep)
+            first = _pick_earliest(frozenset(fewer).difference(more), sweep)
+            second = _pick_earliest(frozenset(more).difference(fewer), sweep)
             return Contradiction("fork", (smaller, larger), (first, second))
     return None
 
 
-def _earliest(elements: frozenset[Hashable], sweep: Sweep) -> Hashable:
+def _pick_earliest(elements: frozenset[Hashable], sweep: Sweep) -> Hashable:
     return min(elements, key=lambda element: sweep.known[element])

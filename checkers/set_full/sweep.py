@@ -31,7 +31,7 @@ from collections.abc import Hashable, Sequence, Set
 from operator import itemgetter
 from typing import NamedTuple
 
-from splitbrain.checkers.set_full.calls import INFINITY, Calls, Change, Read
+from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read
 
 
 class Miss(NamedTuple):
@@ -54,7 +54,7 @@ class Sweep:
     first_remove          element -> the invocation of its first remove that may have happened
     """
 
-    def __init__(self, calls: Calls) -> None:
+    def __init__(self, calls: SetOperations) -> None:
         self.calls = calls
         self.known: dict[Hashable, int] = {}
         self.missing: dict[Hashable, Miss] = {}
@@ -68,7 +68,7 @@ class Sweep:
         self._known_order: list[Hashable] = []  # known elements, in the order in which they were known
         self._first_call = {element: adds[0].call for element, adds in calls.adds.items()}
         self.first_remove = {element: removes[0].call for element, removes in calls.removes.items()}
-        self._removed = {element: done for element, changes in calls.removes.items() if (done := _done(changes))}
+        self._removed = {element: done for element, changes in calls.removes.items() if (done := _keep_completed(changes))}
         self._sweep()
 
     def _sweep(self) -> None:
@@ -111,7 +111,7 @@ class Sweep:
                 missed = [element for element in missed if self.first_remove.get(element, INFINITY) > read.ret]
             self._missed.append((read, missed))
         # Elements that are not yet known become known now, or are phantoms. There are none if the read equals the prefix.
-        for element in _in_order(present.difference(self.known)) if len(present) > len(required) or not has_all else ():
+        for element in _sort_elements(present.difference(self.known)) if len(present) > len(required) or not has_all else ():
             if self._first_call.get(element, INFINITY) < read.ret:
                 self.known[element] = read.ret
                 self._known_order.append(element)
@@ -170,10 +170,10 @@ class Sweep:
         return found
 
 
-def _in_order(elements: Set[Hashable]) -> list[Hashable]:
+def _sort_elements(elements: Set[Hashable]) -> list[Hashable]:
     """Sort elements, so that the examples in a verdict do not depend on hash order."""
     return sorted(elements, key=lambda element: (type(element).__name__, element))
 
 
-def _done(changes: list[Change]) -> list[Change]:
+def _keep_completed(changes: list[Change]) -> list[Change]:
     return [change for change in changes if change.ret < INFINITY]

@@ -11,45 +11,45 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.log.ops import name_of
+from splitbrain.checkers.log.ops import canonical_key
 from splitbrain.checkers.shrink.parts import Parts
-from splitbrain.checkers.transactions.txns import ident
+from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 Value = tuple[Hashable, Hashable]
 
 
-def of_log(history: History, fine: bool) -> Parts:
+def split_log(history: History, fine: bool) -> Parts:
     """Split a log's history into one part per key and value. The operations without any value are one part that stays."""
     parts: dict[Value, set[int]] = {}
     others: list[int] = []
     for number, call in enumerate(history.calls()):
-        values = {value for op in call if op is not None for value in _values(op.value)}
+        values = {value for op in call if op is not None for value in _list_values(op.value)}
         for value in values:
             parts.setdefault(value, set()).add(number)
         if not values:
             others.append(number)
-    return _Log(history, [*(sorted(numbers) for numbers in parts.values()), others], list(parts))
+    return _LogParts(history, [*(sorted(numbers) for numbers in parts.values()), others], list(parts))
 
 
-def _values(value: Any) -> list[Value]:
+def _list_values(value: Any) -> list[Value]:
     """Return (key, value) for all sends and for everything that polls returned."""
     found: list[Value] = []
     for mop in value if isinstance(value, list) else []:
         if isinstance(mop, list) and len(mop) == 3 and mop[0] == "send":
-            found.append((name_of(mop[1]), ident(_sent(mop[2]))))
+            found.append((canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))))
         elif isinstance(mop, list) and len(mop) == 2 and mop[0] == "poll" and isinstance(mop[1], dict):
-            found += [(name_of(key), ident(pair[1])) for key, pairs in mop[1].items() for pair in pairs or () if len(pair) == 2]
+            found += [(canonical_key(key), to_hashable(pair[1])) for key, pairs in mop[1].items() for pair in pairs or () if len(pair) == 2]
     return found
 
 
-def _sent(value: Any) -> Any:
+def _get_sent_value(value: Any) -> Any:
     """Return the value that was sent, from an invocation or from a completion with its offset."""
     return value[1] if isinstance(value, list) and len(value) == 2 else value
 
 
-class _Log(Parts):
+class _LogParts(Parts):
     def __init__(self, history: History, members: list[list[int]], values: list[Value]) -> None:
         super().__init__(history, members, {part: [len(values)] for part in range(len(values))})
         self.values = values
@@ -58,16 +58,16 @@ class _Log(Parts):
         kept_values = {self.values[part] for part in kept if part < len(self.values)}
         if not isinstance(op.value, list):
             return op
-        return msgspec.structs.replace(op, value=[shown for mop in op.value if (shown := _stripped(mop, kept_values)) is not None])
+        return msgspec.structs.replace(op, value=[shown for mop in op.value if (shown := _strip_values(mop, kept_values)) is not None])
 
 
-def _stripped(mop: Any, kept_values: set[Value]) -> Any:
+def _strip_values(mop: Any, kept_values: set[Value]) -> Any:
     """Return the micro-op without the removed values; None for a removed send."""
     if not isinstance(mop, list) or not mop:
         return mop
     if mop[0] == "send" and len(mop) == 3:
-        return mop if (name_of(mop[1]), ident(_sent(mop[2]))) in kept_values else None
+        return mop if (canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))) in kept_values else None
     if mop[0] == "poll" and len(mop) == 2 and isinstance(mop[1], dict):
-        shown = {key: [pair for pair in pairs or () if (name_of(key), ident(pair[1])) in kept_values] for key, pairs in mop[1].items()}
+        shown = {key: [pair for pair in pairs or () if (canonical_key(key), to_hashable(pair[1])) in kept_values] for key, pairs in mop[1].items()}
         return [mop[0], {key: pairs for key, pairs in shown.items() if pairs}]
     return mop

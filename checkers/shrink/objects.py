@@ -15,51 +15,51 @@ from typing import Any
 import msgspec
 
 from splitbrain.checkers.linearizable.operations import split_key
-from splitbrain.checkers.shrink.parts import Parts, needs_of
-from splitbrain.checkers.transactions.txns import ident
+from splitbrain.checkers.shrink.parts import Parts, find_dependencies
+from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import keyed_by_tuples
-from splitbrain.harness.op import OK, Op
+from splitbrain.harness.history.keys import is_keyed_by_tuples
+from splitbrain.harness.core.op import OK, Op
 
-ASK = frozenset(
+QUERY_FUNCTIONS = frozenset(
     {"read", "get", "dequeue", "deq", "pop", "poll", "peek", "drain", "pop_front", "pop_back", "peek_front", "peek_back"}
 )  # these request a value
-MANY = frozenset({"read", "drain", "elements", "dump"})  # these complete with a list of elements
+LIST_FUNCTIONS = frozenset({"read", "drain", "elements", "dump"})  # these complete with a list of elements
 Atom = tuple[Hashable, Hashable]
 UNKNOWN: Atom = ("nobody knows", ())
-ELEMENTS = frozenset(
+ELEMENT_FUNCTIONS = frozenset(
     {"enqueue", "dequeue", "enq", "deq", "push", "pop", "insert", "poll", "peek", "push_front", "push_back", "pop_front", "pop_back"}
     | {"peek_front", "peek_back", "contains"}
 )
-OBSERVE = frozenset({"read", "get", "peek", "contains", "value", "generate", "elements", "dump", "watch", "peek_front", "peek_back"})
+READ_ONLY_FUNCTIONS = frozenset({"read", "get", "peek", "contains", "value", "generate", "elements", "dump", "watch", "peek_front", "peek_back"})
 
 
-def keys_in_tuples(history: History) -> bool:
+def has_tuple_keys(history: History) -> bool:
     """Return whether values are Jepsen's [key, value] in both invocations and completions.
 
     An invocation with [k, nil] that completes with a list of elements is not keyed.
     """
-    answers = [call.completion for call in history.calls() if call.invoke.f in ASK and call.outcome == OK]
-    return keyed_by_tuples(history.ops, ASK) and all(isinstance(op.value, list) and len(op.value) == 2 for op in answers if op is not None)
+    answers = [call.completion for call in history.calls() if call.invoke.f in QUERY_FUNCTIONS and call.outcome == OK]
+    return is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS) and all(isinstance(op.value, list) and len(op.value) == 2 for op in answers if op is not None)
 
 
-def of_registers(history: History, fine: bool) -> Parts:
+def split_registers(history: History, fine: bool) -> Parts:
     """Split a history of reads, writes, cas, gets, puts and appends, with or without keys, into one part per operation."""
     calls = list(history.calls())
-    tuples = keys_in_tuples(history)
+    tuples = has_tuple_keys(history)
     by_key: dict[Hashable, list[tuple[int, str]]] = {}
     written: list[list[tuple[Hashable, Hashable]]] = []
     for number, call in enumerate(calls):
         key, value = _split(call.invoke, tuples)
         new = value[1] if call.invoke.f == "cas" and isinstance(value, list) and len(value) == 2 else value
         changes = call.invoke.f not in ("read", "get")
-        written.append([(key, ident(new))] if changes else [])
+        written.append([(key, to_hashable(new))] if changes else [])
         if changes and isinstance(new, str):
             by_key.setdefault(key, []).append((number, new))
-    needs = needs_of([_compared(call, tuples) for call in calls], written)
+    needs = find_dependencies([_list_observed(call, tuples) for call in calls], written)
     for number, call in enumerate(calls):
         if call.invoke.f == "get" and call.completion is not None and call.outcome == OK:
-            key, text = _answer(call, call.completion, tuples)
+            key, text = _get_answer(call, call.completion, tuples)
             if isinstance(text, str):
                 needs[number] = [other for other, part in by_key.get(key, ()) if other != number and (part in text)]
         if call.invoke.f == "cas" and call.outcome == "fail":
@@ -68,29 +68,29 @@ def of_registers(history: History, fine: bool) -> Parts:
     return Parts(history, [[number] for number in range(len(calls))], needs)
 
 
-def _compared(call: Call, tuples: bool) -> list[tuple[Hashable, Hashable]]:
+def _list_observed(call: Call, tuples: bool) -> list[tuple[Hashable, Hashable]]:
     if call.invoke.f == "cas":
         key, value = _split(call.invoke, tuples)
-        return [(key, ident(value[0]))] if isinstance(value, list) and len(value) == 2 else []
+        return [(key, to_hashable(value[0]))] if isinstance(value, list) and len(value) == 2 else []
     if call.invoke.f in ("read", "get") and call.outcome == OK and call.completion is not None:
-        key, value = _answer(call, call.completion, tuples)
-        return [(key, ident(value))]
+        key, value = _get_answer(call, call.completion, tuples)
+        return [(key, to_hashable(value))]
     return []
 
 
 def _split(op: Op, tuples: bool) -> tuple[Hashable, Any]:
     key, value = split_key(op, op.value, tuples)
-    return ident(key), value
+    return to_hashable(key), value
 
 
-def _answer(call: Call, done: Op, tuples: bool) -> tuple[Hashable, Any]:
+def _get_answer(call: Call, done: Op, tuples: bool) -> tuple[Hashable, Any]:
     """Return (key, returned value). The completion may omit the key."""
     if tuples or (isinstance(done.value, dict) and "key" in done.value):
         return _split(done, tuples)
     return _split(call.invoke, tuples)[0], done.value
 
 
-class _Elements(Parts):
+class _ElementParts(Parts):
     """Parts that each hold all operations on one element of one key. A removed element is also removed from the lists that remain."""
 
     def __init__(
@@ -108,21 +108,21 @@ class _Elements(Parts):
 
     def _rewrite_op(self, number: int, op: Op, kept: Collection[int]) -> Op:
         key, value = _split(op, self.tuples)
-        if not isinstance(value, list) or not self._gone or op.f not in MANY:
+        if not isinstance(value, list) or not self._gone or op.f not in LIST_FUNCTIONS:
             return op
-        value = [element for element in value if (key, ident(element)) not in self._gone]
+        value = [element for element in value if (key, to_hashable(element)) not in self._gone]
         if isinstance(op.value, dict):
             return msgspec.structs.replace(op, value={**op.value, "value": value})
         return msgspec.structs.replace(op, value=[op.value[0], value] if self.tuples else value)
 
 
-def of_elements(history: History, fine: bool) -> Parts:
+def split_by_element(history: History, fine: bool) -> Parts:
     """Split the history of a set, queue, stack or bag by value. An operation that found nothing, or many elements, is a part by itself."""
-    tuples = keys_in_tuples(history)
+    tuples = has_tuple_keys(history)
     parts: dict[Atom, list[int]] = {}
     alone: list[list[int]] = []
     for number, call in enumerate(history.calls()):
-        element = _element(call, tuples)
+        element = _get_element(call, tuples)
         if element is None:
             alone.append([number])
         else:
@@ -131,17 +131,17 @@ def of_elements(history: History, fine: bool) -> Parts:
     members = [*parts.values(), *alone, *([unknown] if unknown else [])]
     last = len(members) - 1
     needs = {part: [last] for part in range(last)} if unknown else {}
-    return _Elements(history, members, needs, dict(enumerate(parts)), tuples)
+    return _ElementParts(history, members, needs, dict(enumerate(parts)), tuples)
 
 
-def _element(call: Call, tuples: bool) -> Atom | None:
+def _get_element(call: Call, tuples: bool) -> Atom | None:
     """Return the (key, value) that a call concerns; None if it found nothing or reads many; UNKNOWN if it took an unknown value."""
     if call.invoke.f == "drain":
         return UNKNOWN
     key, argument = _split(call.invoke, tuples)
-    if call.invoke.f not in ASK or (argument is not None and not isinstance(argument, list)):
-        return (key, ident(argument))
+    if call.invoke.f not in QUERY_FUNCTIONS or (argument is not None and not isinstance(argument, list)):
+        return (key, to_hashable(argument))
     if call.completion is not None and call.outcome == OK:
-        found = _answer(call, call.completion, tuples)[1]
-        return None if found is None or isinstance(found, list) else (key, ident(found))
+        found = _get_answer(call, call.completion, tuples)[1]
+        return None if found is None or isinstance(found, list) else (key, to_hashable(found))
     return None if call.invoke.f in ("read", "peek") or call.outcome == "fail" else UNKNOWN

@@ -10,7 +10,7 @@ from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 import msgspec
 
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 class Parts:
@@ -41,11 +41,11 @@ class Parts:
 
     def with_needed(self, parts: Iterable[int]) -> set[int]:
         """Return these parts and all that they need."""
-        return _closed(parts, self._needs)
+        return _find_reachable(parts, self._needs)
 
     def with_needing(self, parts: Iterable[int]) -> set[int]:
         """Return these parts and all that need them."""
-        return _closed(parts, self._needed_by)
+        return _find_reachable(parts, self._needed_by)
 
     def of(self, kept: Collection[int]) -> History:
         """Return the history of the kept parts, renumbered."""
@@ -66,7 +66,7 @@ class Parts:
         return op
 
 
-def _closed(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[int]:
+def _find_reachable(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[int]:
     found = set(parts)
     waiting = sorted(found)
     while waiting:
@@ -77,7 +77,7 @@ def _closed(parts: Iterable[int], edges: Mapping[int, Collection[int]]) -> set[i
     return found
 
 
-def needs_of(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
+def find_dependencies(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
     """Map each part to all writers of the values that it observes, since it is unknown which of several writers was read."""
     writers: dict[Hashable, list[int]] = {}
     for part, atoms in enumerate(written):

@@ -15,36 +15,36 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from splitbrain.checkers.linearizable.operations import split_key
-from splitbrain.checkers.shrink.objects import ELEMENTS, OBSERVE, keys_in_tuples, of_elements, of_registers
+from splitbrain.checkers.shrink.objects import ELEMENT_FUNCTIONS, READ_ONLY_FUNCTIONS, has_tuple_keys, split_by_element, split_registers
 from splitbrain.checkers.shrink.parts import Parts
-from splitbrain.checkers.transactions.txns import ident
+from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import OK
+from splitbrain.harness.core.op import OK
 
 
-def of_each(history: History, fine: bool) -> Parts:
+def split_by_operation(history: History, fine: bool) -> Parts:
     """Make each operation a part by itself."""
     return Parts(history, [[number] for number, _ in enumerate(history.calls())], {})
 
 
-def of_keys(history: History, fine: bool) -> Parts:
+def split_by_key(history: History, fine: bool) -> Parts:
     """Make all operations on a key one part."""
-    tuples = keys_in_tuples(history)
+    tuples = has_tuple_keys(history)
     keys: dict[Hashable, list[int]] = {}
     for number, call in enumerate(history.calls()):
-        keys.setdefault(ident(split_key(call.invoke, call.invoke.value, tuples)[0]), []).append(number)
+        keys.setdefault(to_hashable(split_key(call.invoke, call.invoke.value, tuples)[0]), []).append(number)
     return Parts(history, list(keys.values()), {})
 
 
-def of_observations(history: History, fine: bool) -> Parts:
+def split_observations(history: History, fine: bool) -> Parts:
     """Make each read-only operation a part. All others form one part, which is removed last."""
     calls = list(history.calls())
-    observing = [[number] for number, call in enumerate(calls) if call.invoke.f in OBSERVE]
-    others = [number for number, call in enumerate(calls) if call.invoke.f not in OBSERVE]
+    observing = [[number] for number, call in enumerate(calls) if call.invoke.f in READ_ONLY_FUNCTIONS]
+    others = [number for number, call in enumerate(calls) if call.invoke.f not in READ_ONLY_FUNCTIONS]
     return Parts(history, [*observing, others], {part: [len(observing)] for part in range(len(observing))})
 
 
-def of_locks(history: History, fine: bool) -> Parts:
+def split_locks(history: History, fine: bool) -> Parts:
     """Make each successful acquire and its successful release one part. All other operations stay."""
     pairs: list[list[int]] = []
     others: list[int] = []
@@ -61,13 +61,13 @@ def of_locks(history: History, fine: bool) -> Parts:
     return Parts(history, [*pairs, others], {part: [len(pairs)] for part in range(len(pairs))})
 
 
-def of_model(history: History, fine: bool) -> Parts:
+def split_model_history(history: History, fine: bool) -> Parts:
     """Split a history that was checked against a model, by its operation names. For a user's model, only read-only operations can go."""
     fs = {op.f for op in history.ops if op.is_client}
     if fs <= {"read", "write", "cas", "get", "put", "append"}:
-        return of_registers(history, fine)
+        return split_registers(history, fine)
     if fs <= {"acquire", "release"}:
-        return of_locks(history, fine)
-    if fs <= ELEMENTS:
-        return of_elements(history, fine)
-    return of_observations(history, fine)
+        return split_locks(history, fine)
+    if fs <= ELEMENT_FUNCTIONS:
+        return split_by_element(history, fine)
+    return split_observations(history, fine)

@@ -15,60 +15,60 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.shrink.parts import Parts, needs_of
-from splitbrain.checkers.transactions.txns import APPEND, READ, ident, told
+from splitbrain.checkers.shrink.parts import Parts, find_dependencies
+from splitbrain.checkers.transactions.txns import APPEND, READ, to_hashable, select_mops_op
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 Atom = tuple[Hashable, Hashable]
 
 
-def of_registers(history: History, fine: bool) -> Parts:
+def split_register_txns(history: History, fine: bool) -> Parts:
     """Split a history of ["w", k, v] and ["r", k, v] into parts."""
     calls = list(history.calls())
-    places = _places(calls, fine)
+    places = _locate_micro_ops(calls, fine)
     written = [[_atom(mop) for mop in _mops(calls, place) if mop[0] != READ] for place in places]
     observed = [[_atom(mop) for mop in _mops(calls, place) if mop[0] == READ and mop[2] is not None] for place in places]
-    return _MicroOps(history, places, needs_of(observed, written), frozenset())
+    return _MicroOpParts(history, places, find_dependencies(observed, written), frozenset())
 
 
-def of_whole_registers(history: History, fine: bool) -> Parts:
+def split_whole_txns(history: History, fine: bool) -> Parts:
     """Split a history of register transactions into whole transactions only, for checkers that need each read of several keys intact."""
-    return of_registers(history, False)
+    return split_register_txns(history, False)
 
 
-def of_lists(history: History, fine: bool) -> Parts:
+def split_list_txns(history: History, fine: bool) -> Parts:
     """Split a history of ["append", k, e] and ["r", k, [e, ...]] into parts."""
     calls = list(history.calls())
-    places = _places(calls, fine)
-    return _MicroOps(history, places, {}, frozenset(_atom(mop) for place in places for mop in _mops(calls, place) if mop[0] == APPEND))
+    places = _locate_micro_ops(calls, fine)
+    return _MicroOpParts(history, places, {}, frozenset(_atom(mop) for place in places for mop in _mops(calls, place) if mop[0] == APPEND))
 
 
-def _places(calls: list[Call], fine: bool) -> list[list[tuple[int, int]]]:
+def _locate_micro_ops(calls: list[Call], fine: bool) -> list[list[tuple[int, int]]]:
     """Return the micro-ops of each part, as (number of the call, position in it)."""
     places = []
     for number, call in enumerate(calls):
-        own = [(number, at) for at in range(len(_value(call)))]
+        own = [(number, at) for at in range(len(_get_micro_ops(call)))]
         same_length = call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(own)
         places += [[place] for place in own] if fine and same_length else [own]
     return [place for place in places if place]
 
 
-def _value(call: Call) -> list[Any]:
+def _get_micro_ops(call: Call) -> list[Any]:
     """Return a call's micro-ops, from its completion if that has them."""
-    value = told(call)[0].value
+    value = select_mops_op(call)[0].value
     return value if isinstance(value, list) and all(isinstance(mop, list) and len(mop) == 3 for mop in value) else []
 
 
 def _mops(calls: list[Call], place: Iterable[tuple[int, int]]) -> list[Any]:
-    return [_value(calls[number])[at] for number, at in place]
+    return [_get_micro_ops(calls[number])[at] for number, at in place]
 
 
 def _atom(mop: Any) -> Atom:
-    return ident(mop[1]), ident(mop[2])
+    return to_hashable(mop[1]), to_hashable(mop[2])
 
 
-class _MicroOps(Parts):
+class _MicroOpParts(Parts):
     """Parts made of micro-ops. For lists, `elements` are the appended elements, which leave all reads when their append is dropped."""
 
     def __init__(
@@ -99,5 +99,5 @@ class _MicroOps(Parts):
     def _mop(self, mop: Any) -> Any:
         if not self._gone or mop[0] != READ or not isinstance(mop[2], list):
             return mop
-        key = ident(mop[1])
-        return [mop[0], mop[1], [element for element in mop[2] if (key, ident(element)) not in self._gone]]
+        key = to_hashable(mop[1])
+        return [mop[0], mop[1], [element for element in mop[2] if (key, to_hashable(element)) not in self._gone]]

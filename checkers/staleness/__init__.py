@@ -24,19 +24,19 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"staleness": Model("", [CheckerSpec("staleness")])}
 
 
 def _report(facts: Mapping[str, Any], in_full: bool) -> Sequence[str]:
-    from splitbrain.checkers.staleness.story import staleness_text
+    from splitbrain.checkers.staleness.report import format_staleness
 
-    return staleness_text(facts, in_full)
+    return format_staleness(facts, in_full)
 
 
 REPORT = _report
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

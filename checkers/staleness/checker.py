@@ -6,23 +6,23 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Hashable, Iterator, Sequence
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.checkers.conventions import NIL_HELP, noted, of_registers, refuse_nil
-from splitbrain.checkers.findings import unordered
-from splitbrain.checkers.latest_writes import latest_writes
-from splitbrain.checkers.linearizable.operations import CAS, INFINITY, READ, WRITE, Operation, by_key, freeze, show, thaw
-from splitbrain.checkers.settings import refuse_nonsense
-from splitbrain.checkers.staleness_figures import SHOWN, Behind, badness, before_faults, by_fault, distribution, grouped, histogram
-from splitbrain.harness.checker import CheckContext, Otherwise
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
+from splitbrain.checkers.findings import unknown_without_real_time
+from splitbrain.checkers.latest_writes import check_latest_writes
+from splitbrain.checkers.linearizable.operations import CAS, INFINITY, READ, WRITE, Operation, operations_by_key, freeze, show, thaw
+from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.staleness_stats import MAX_REPORTED, ReadStaleness, rank_by_staleness, count_stale_before_faults, pair_with_faults, compute_distribution, compute_group_distributions, build_histogram
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.util.formatting import format_count
 
-VERSIONS = (0, 1, 2, 4, 8, 16, 32, 64, 128)
-MILLISECONDS = (0, 1, 3, 10, 30, 100, 300, 1000, 3000, 10_000)
+VERSION_BUCKETS = (0, 1, 2, 4, 8, 16, 32, 64, 128)
+MILLISECOND_BUCKETS = (0, 1, 3, 10, 30, 100, 300, 1000, 3000, 10_000)
 
 
-class Writes:
+class WriteIndex:
     """The writes of one key that may have taken place, sorted so that each method costs a few binary searches."""
 
     def __init__(self, writes: Sequence[Operation]) -> None:
@@ -61,7 +61,7 @@ class Writes:
         return bisect_left(self.returns, before) - older - (seen.ret < before)
 
 
-def measure(key: Hashable, read: Operation, seen: Operation | None, writes: Writes, times: Sequence[int]) -> Behind:
+def measure_read(key: Hashable, read: Operation, seen: Operation | None, writes: WriteIndex, times: Sequence[int]) -> ReadStaleness:
     """Return the staleness of a read that saw the write `seen`, or the initial value if None. `times` has each operation's time in ns."""
 
     def age(acknowledged: int) -> int:
@@ -70,27 +70,27 @@ def measure(key: Hashable, read: Operation, seen: Operation | None, writes: Writ
     if seen is None:
         count = bisect_left(writes.returns, read.call)
         oldest = age(writes.returns[0]) if count else 0
-        return Behind(key, read, None, (count, count), (oldest, oldest))
+        return ReadStaleness(key, read, None, (count, count), (oldest, oldest))
     least, most = writes.certainly_newer(seen, read.call), writes.possibly_newer(seen, read.call)
     least_ns = age(writes.earliest[bisect_right(writes.calls, seen.ret)]) if least else 0
     at = bisect_right(writes.returns, seen.call)
     at += at < len(writes.returns) and writes.returns[at] == seen.ret
     most_ns = age(writes.returns[at]) if most else 0
-    return Behind(key, read, seen, (least, most), (least_ns, most_ns))
+    return ReadStaleness(key, read, seen, (least, most), (least_ns, most_ns))
 
 
-class _Found(NamedTuple):
-    behind: list[Behind]
+class _Measurements(NamedTuple):
+    behind: list[ReadStaleness]
     unsure: list[Operation]
     garbage: list[tuple[Hashable, Operation]]
 
 
-def measured(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int]) -> _Found:
+def measure_reads(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int]) -> _Measurements:
     """Measure all reads of all keys, setting aside those of a value with several writers or whose write had not begun."""
-    found = _Found([], [], [])
+    found = _Measurements([], [], [])
     for key, operations in keys.items():
         changing = [op for op in operations if op.f in (WRITE, CAS)]
-        writes = Writes(changing)
+        writes = WriteIndex(changing)
         writers: dict[Any, list[Operation]] = {}
         for op in changing:
             writers.setdefault(op.written, []).append(op)
@@ -103,11 +103,11 @@ def measured(keys: dict[Any, list[Operation]], initial: Any, times: Sequence[int
             elif op.a != initial and not sources:
                 found.garbage.append((key, op))
             else:
-                found.behind.append(measure(key, op, sources[0] if sources else None, writes, times))
+                found.behind.append(measure_read(key, op, sources[0] if sources else None, writes, times))
     return found
 
 
-def _last_acknowledged(operations: Sequence[Operation]) -> tuple[int, int] | None:
+def _find_last_acknowledged(operations: Sequence[Operation]) -> tuple[int, int] | None:
     """Return the positions of the invocation and the acknowledgement of the write that was acknowledged last."""
     done = [(int(op.ret), op.call) for op in operations if op.f in (WRITE, CAS) and op.ret < INFINITY]
     return max(done)[::-1] if done else None
@@ -134,12 +134,12 @@ class Staleness:
         initial: Any = None,
         nil: str = "value",
     ) -> None:
-        refuse_nil(nil)
+        validate_nil(nil)
         self.nil = nil
         for name, bound in (("max_versions", max_versions), ("max_seconds", max_seconds)):
             if bound is not None and (isinstance(bound, bool) or not isinstance(bound, int | float) or not bound >= 0):
                 raise UsageError(f"{name} is {bound!r}", way_out="give a number that is not negative")
-        refuse_nonsense(keyed=keyed)
+        validate_options(keyed=keyed)
         self.max_versions, self.max_seconds = max_versions, max_seconds
         self.register, self.keyed, self.initial = register, keyed, freeze(initial)
 
@@ -153,37 +153,37 @@ class Staleness:
         histogram                         of the least values: [[upper bound, number of reads], ...]
         worst                             the 8 stalest reads
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        history = noted(history, self.nil)
+        history = apply_nil_option(history, self.nil)
         times = [op.time for op in history.ops]
-        keys = by_key(history, self.keyed, "nothing", self.register)
-        found = measured(keys, self.initial, times)
+        keys = operations_by_key(history, self.keyed, "nothing", self.register)
+        found = measure_reads(keys, self.initial, times)
         timed = any(times)
-        facts: dict[str, Any] = {"unsure": len(found.unsure), **distribution(found.behind, timed)}
+        facts: dict[str, Any] = {"unsure": len(found.unsure), **compute_distribution(found.behind, timed)}
         nodes = [history.ops[one.read.call].node for one in found.behind]
-        facts["nodes"] = grouped(zip(nodes, found.behind, strict=True), timed)
-        facts["keys"] = grouped(((thaw(one.key), one) for one in found.behind), timed)
-        facts["faults"] = grouped(by_fault(found.behind, history), timed)
-        facts |= {"before": before_faults(found.behind, history)} if context.is_run else {}
-        facts["histogram"] = {"versions": histogram((one.versions[0] for one in found.behind), VERSIONS)}
+        facts["nodes"] = compute_group_distributions(zip(nodes, found.behind, strict=True), timed)
+        facts["keys"] = compute_group_distributions(((thaw(one.key), one) for one in found.behind), timed)
+        facts["faults"] = compute_group_distributions(pair_with_faults(found.behind, history), timed)
+        facts |= {"before": count_stale_before_faults(found.behind, history)} if context.is_run else {}
+        facts["histogram"] = {"versions": build_histogram((one.versions[0] for one in found.behind), VERSION_BUCKETS)}
         if timed:
-            facts["histogram"]["ms"] = histogram((one.nanoseconds[0] / 1e6 for one in found.behind), MILLISECONDS)
-        facts["worst"] = [self._describe_read(one) for one in sorted(found.behind, key=badness)[:SHOWN]]
+            facts["histogram"]["ms"] = build_histogram((one.nanoseconds[0] / 1e6 for one in found.behind), MILLISECOND_BUCKETS)
+        facts["worst"] = [self._describe_read(one) for one in sorted(found.behind, key=rank_by_staleness)[:MAX_REPORTED]]
         if found.garbage:
             settings = {"register": self.register, "keyed": self.keyed, "initial": thaw(self.initial)}
-            anomalies = [_garbage(key, op, settings) for key, op in found.garbage[:SHOWN]]
+            anomalies = [_build_garbage_anomaly(key, op, settings) for key, op in found.garbage[:MAX_REPORTED]]
             return Verdict(False, anomalies=anomalies, counts={"garbage-read": len(found.garbage)}, facts=facts)
         verdict = self._verdict(found, facts, timed)
-        written = {key: last for key, ops in keys.items() if (last := _last_acknowledged(ops)) is not None}
-        verdict.at_end = latest_writes(found.behind, written, history, context)
+        written = {key: last for key, ops in keys.items() if (last := _find_last_acknowledged(ops)) is not None}
+        verdict.at_end = check_latest_writes(found.behind, written, history, context)
         return verdict
 
     def otherwise(self, history: History, verdict: Verdict) -> Iterator[Otherwise]:
         """Yield other assumptions, about the initial value or reads of null, that might explain the anomalies."""
-        return of_registers(history, verdict, thaw(self.initial), self.nil)
+        return suggest_register_assumptions(history, verdict, thaw(self.initial), self.nil)
 
-    def _verdict(self, found: _Found, facts: dict[str, Any], timed: bool) -> Verdict:
+    def _verdict(self, found: _Measurements, facts: dict[str, Any], timed: bool) -> Verdict:
         if not found.behind:
             reason = "no read returned a version with exactly one possible write, so nothing was measured"
             return Verdict("unknown", reason=reason, facts=facts)
@@ -191,28 +191,28 @@ class Staleness:
             return Verdict("unknown", reason="the ops have no times, so it is unknown how many seconds a read was behind", facts=facts)
         broken = [one for one in found.behind if self._exceeds_bound(one, 0)]
         if broken:
-            shown = [self._build_anomaly(one) for one in sorted(broken, key=badness)[:SHOWN]]
+            shown = [self._build_anomaly(one) for one in sorted(broken, key=rank_by_staleness)[:MAX_REPORTED]]
             return Verdict(False, anomalies=shown, counts={"too-stale": len(broken)}, facts=facts)
         if self.max_versions is None and self.max_seconds is None:
             return Verdict(True, reason="staleness was only measured: no bound was given (max_versions, max_seconds)", facts=facts)
         doubtful = [one for one in found.behind if self._exceeds_bound(one, 1)]
         if doubtful:
-            worst = min(doubtful, key=badness)
-            may = f"{counted(len(doubtful), 'read')} may be beyond the bound"
+            worst = min(doubtful, key=rank_by_staleness)
+            may = f"{format_count(len(doubtful), 'read')} may be beyond the bound"
             reason = f"{may}, by how overlapping writes took effect (worst: {worst.read.text()})"
             return Verdict("unknown", reason=reason, facts=facts)
         if found.unsure:
-            reason = f"{counted(len(found.unsure), 'read')} saw a value with several writers (first: {found.unsure[0].text()})"
+            reason = f"{format_count(len(found.unsure), 'read')} saw a value with several writers (first: {found.unsure[0].text()})"
             return Verdict("unknown", reason=reason, facts=facts)
         return Verdict(True, facts=facts)
 
-    def _exceeds_bound(self, one: Behind, which: int) -> bool:
+    def _exceeds_bound(self, one: ReadStaleness, which: int) -> bool:
         """Return whether a read's least (`which` = 0) or greatest (1) staleness exceeds a bound."""
         if self.max_versions is not None and one.versions[which] > self.max_versions:
             return True
         return self.max_seconds is not None and one.nanoseconds[which] > self.max_seconds * 1e9
 
-    def _describe_read(self, one: Behind) -> dict[str, Any]:
+    def _describe_read(self, one: ReadStaleness) -> dict[str, Any]:
         return {
             "op": one.read.index,
             "key": thaw(one.key),
@@ -221,7 +221,7 @@ class Staleness:
             "seconds": [ns / 1e9 for ns in one.nanoseconds],
         }
 
-    def _build_anomaly(self, one: Behind) -> Anomaly:
+    def _build_anomaly(self, one: ReadStaleness) -> Anomaly:
         missed, since = one.versions[0], one.nanoseconds[0] / 1e9
         versions = "1 newer version" if missed == 1 else f"{missed} newer versions"
         behind = f"at least {versions} had been acknowledged, the first {since:.3f} s before it began"
@@ -238,7 +238,7 @@ class Staleness:
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return True if the quoted read missed that many newer versions for that long, counted write by write from the definition."""
     witness = anomaly.witness
-    operations = by_key(history, witness["keyed"], "nothing", witness["register"]).get(freeze(anomaly.key), [])
+    operations = operations_by_key(history, witness["keyed"], "nothing", witness["register"]).get(freeze(anomaly.key), [])
     if anomaly.type == "garbage-read":
         return _was_never_written(operations, witness["op"], freeze(witness["initial"]))
     reads = [op for op in operations if op.f == READ and op.index == witness["op"]]
@@ -263,7 +263,7 @@ def _was_never_written(operations: Sequence[Operation], index: int, initial: Any
     return not any(op is not read and op.f in (WRITE, CAS) and op.written == read.a and op.call < read.ret for op in operations)
 
 
-def _garbage(key: Hashable, read: Operation, settings: dict[str, Any]) -> Anomaly:
+def _build_garbage_anomaly(key: Hashable, read: Operation, settings: dict[str, Any]) -> Anomaly:
     message = f"{read.text()}, but no write of {show(read.a)} had begun by then (or only a write that certainly failed)."
     witness = {"op": read.index, **settings}
     return Anomaly("garbage-read", message, [read.index, read.done], key=None if key is None else thaw(key), witness=witness)

@@ -17,10 +17,10 @@ Source: Jepsen's total-queue, which also calls an element lost if a crashed dequ
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"total-queue": Model("linearizable", [CheckerSpec("total-queue")], own=frozenset({"drain"}), reads=frozenset({"drain"}))}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

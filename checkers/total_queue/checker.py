@@ -8,17 +8,17 @@ from collections.abc import Hashable, Iterator
 from functools import partial
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts_by_key, in_key, of_key, strange
-from splitbrain.checkers.findings import Findings, unordered
-from splitbrain.checkers.transactions.txns import NEVER, ident, plain, show
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
+from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.transactions.txns import NEVER, to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.final_state import OUT
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, INFO
-from splitbrain.harness.verdict import Anomaly, AtEnd, Verdict
-from splitbrain.harness.words import counted, times
+from splitbrain.harness.check.final_state import ENQUEUES
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, INFO
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.core.util.formatting import format_count, format_times
 
 LOST, PHANTOM, DUPLICATE = "lost-write", "phantom-element", "duplicate-element"
 DELIVERIES = ("at-least-once", "exactly-once")
@@ -48,9 +48,9 @@ class Queue:
                 self._enqueue(act)
             elif act.f == "ack":
                 if act.ok and self.delivery_acks is not None:
-                    insort(self.delivery_acks.setdefault(ident(act.asked), []), act.ret)
+                    insort(self.delivery_acks.setdefault(to_hashable(act.asked), []), act.ret)
             elif act.f not in ("dequeue", "drain"):
-                raise strange(act, f"{act.f!r} is not enqueue, dequeue or drain")
+                raise make_unsupported_op_error(act, f"{act.f!r} is not enqueue, dequeue or drain")
             elif act.outcome == INFO:
                 self.crashed[act.f].append(act)
             elif act.ok:
@@ -61,7 +61,7 @@ class Queue:
             takers.sort(key=lambda taker: taker.ret)
 
     def _enqueue(self, act: Act) -> None:
-        element = ident(act.asked)
+        element = to_hashable(act.asked)
         if act.outcome != FAIL:
             self.attempts.setdefault(element, []).append(act)
         if act.ok:
@@ -70,9 +70,9 @@ class Queue:
     def _take(self, act: Act) -> None:
         given = act.given if act.f == "drain" else [] if act.given is None else [act.given]
         if not isinstance(given, list):
-            raise strange(act, f"a drain gave {str(act.given)[:60]!r}, not the list of what it took")
+            raise make_unsupported_op_error(act, f"a drain gave {str(act.given)[:60]!r}, not the list of what it took")
         for value in given:
-            self.taken.setdefault(ident(value), []).append(act)
+            self.taken.setdefault(to_hashable(value), []).append(act)
         if (act.f == "drain" or not given) and (self.emptied is None or act.call > self.emptied.call):
             self.emptied = act
 
@@ -141,24 +141,24 @@ class TotalQueue:
         The facts count elements: "attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated" and "recovered" (those that
         came out although the outcome of their enqueue is unknown).
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
         findings = Findings(context.expected, [LOST, PHANTOM, DUPLICATE], () if self.delivery == "exactly-once" else (DUPLICATE,))
         facts: Counter[str] = Counter()
         unknown = []
         for key, acts in acts_by_key(history).items():
             queue = Queue(acts)
-            facts.update(_figures(queue, acts))
+            facts.update(_count_elements(queue, acts))
             self._check_taken(key, queue, findings)
-            if (why := _look_at_missing(key, queue, findings)) is not None:
-                unknown.append(in_key(key) + why)
+            if (why := _check_missing(key, queue, findings)) is not None:
+                unknown.append(format_key_prefix(key) + why)
         names = ("attempted", "acknowledged", "dequeued", "lost", "unexpected", "duplicated", "recovered")
         facts.update(lost=findings.counts[LOST], unexpected=findings.counts[PHANTOM], duplicated=findings.counts[DUPLICATE])
         reason = "; ".join(unknown[:4])
         if not facts["acknowledged"] and not facts["dequeued"]:
             reason = "nothing certainly went in, and nothing came out"
         verdict = findings.verdict({name: facts[name] for name in names}, reason, _describe_duplicates(facts["duplicated"], context))
-        verdict.at_end = [AtEnd(OUT, facts["acknowledged"], facts["lost"])] if facts["acknowledged"] else []
+        verdict.at_end = [AtEnd(ENQUEUES, facts["acknowledged"], facts["lost"])] if facts["acknowledged"] else []
         return verdict
 
     def _check_taken(self, key: Hashable, queue: Queue, findings: Findings) -> None:
@@ -167,47 +167,47 @@ class TotalQueue:
             tries = queue.attempts.get(element, [])
             early = [taker for taker in takers if not tries or taker.ret < tries[0].call]
             for taker in early:
-                findings.add(PHANTOM, LINEARIZABLE, partial(_tell_phantom, key, element, taker, tries), always=True)
+                findings.add(PHANTOM, LINEARIZABLE, partial(_explain_phantom, key, element, taker, tries), always=True)
             models = LINEARIZABLE if self.delivery == "exactly-once" else ()
             for number, begun in queue.find_duplicates(element):
                 given = takers[len(early) : number + 1]  # the phantoms come first, since `takers` is sorted
-                findings.add(DUPLICATE, models, partial(_tell_duplicate, key, element, given, tries[:begun]), always=True)
+                findings.add(DUPLICATE, models, partial(_explain_duplicate, key, element, given, tries[:begun]), always=True)
 
 
 def _describe_duplicates(count: int, context: CheckContext) -> str:
     """Return the note about duplicates for a verdict that allows them, or "" if there are none."""
     option = "`splitbrain check RUN -o delivery=exactly-once`" if context.is_run else "-o delivery=exactly-once"
     allowed = "which no linearizable queue does but at-least-once delivery allows"
-    return f"an element came out again {times(count)} ({DUPLICATE}), {allowed}; {option} forbids it" if count else ""
+    return f"an element came out again {format_times(count)} ({DUPLICATE}), {allowed}; {option} forbids it" if count else ""
 
 
-def _look_at_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
+def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | None:
     """Add the findings for lost elements. Return the reason if it cannot be decided whether any were lost."""
     missing = queue.count_missing()
     number, crashed_dequeues = sum(missing.values()), len(queue.crashed["dequeue"])
     if queue.crashed["drain"] and number:
         drain = queue.crashed["drain"][0]
         unknown = f"drain #{drain.call}, whose outcome is unknown, may have taken them"
-        return f"{counted(number, 'acknowledged element')} never came out, and {unknown}"
+        return f"{format_count(number, 'acknowledged element')} never came out, and {unknown}"
     if number > crashed_dequeues:
         if not crashed_dequeues:
             for element, copies in missing.items():
                 for _ in range(copies):
-                    findings.add(LOST, LINEARIZABLE, partial(_tell_lost, key, {element: copies}, queue), always=True)
+                    findings.add(LOST, LINEARIZABLE, partial(_explain_lost, key, {element: copies}, queue), always=True)
         else:
             for _ in range(number - crashed_dequeues):
-                findings.add(LOST, LINEARIZABLE, partial(_tell_lost, key, missing, queue), always=True)
+                findings.add(LOST, LINEARIZABLE, partial(_explain_lost, key, missing, queue), always=True)
         return None
     if number:
-        without = f"{counted(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
-        return f"{counted(number, 'acknowledged element')} never came out, and {without} may have taken them"
+        without = f"{format_count(crashed_dequeues, 'dequeue')} with unknown outcome (the first is #{queue.crashed['dequeue'][0].call})"
+        return f"{format_count(number, 'acknowledged element')} never came out, and {without} may have taken them"
     if left := queue.count_remaining():
-        inside = f"{counted(left, 'acknowledged element')} did not come out"
+        inside = f"{format_count(left, 'acknowledged element')} did not come out"
         return f"{inside}, and the queue was not found empty after that: a final drain is missing"
     return None
 
 
-def _figures(queue: Queue, acts: list[Act]) -> dict[str, int]:
+def _count_elements(queue: Queue, acts: list[Act]) -> dict[str, int]:
     recovered = 0
     for element, tries in queue.attempts.items():
         recovered += max(0, min(queue.count_taken(element), len(tries)) - len(queue.acked.get(element, ())))
@@ -219,59 +219,59 @@ def _figures(queue: Queue, acts: list[Act]) -> dict[str, int]:
     }
 
 
-def _tell_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> Anomaly:
+def _explain_lost(key: Hashable, missing: dict[Hashable, int], queue: Queue) -> Anomaly:
     assert queue.emptied is not None, "without it, nothing is missing"
     emptied, crashed = queue.emptied, [act.call for act in queue.crashed["dequeue"]]
     listed = list(missing)[:8]
     enqueues = [act for element in listed for act in queue.attempts[element] if act.ret < emptied.call]
     found = f"{emptied.f} #{emptied.call}{emptied.place}, which began later and found the queue empty"
-    acks = ", ".join(f"{show(element)} ({_acks(element, queue)})" for element in listed)
+    acks = ", ".join(f"{format_value(element)} ({_format_enqueues(element, queue)})" for element in listed)
     more = f" and {len(missing) - 8} more elements" if len(missing) > 8 else ""
     each = "it" if sum(missing.values()) == 1 else "them"
-    crash_note = f", and the {counted(len(crashed), 'dequeue')} with unknown outcome can have taken one each" if crashed else ""
-    message = f"{in_key(key)}{acks}{more} went in, but neither {found}, nor any other op gave {each}{crash_note}"
-    witness = {"elements": [[plain(e), n] for e, n in missing.items()], "emptied": emptied.call, "crashed": crashed}
+    crash_note = f", and the {format_count(len(crashed), 'dequeue')} with unknown outcome can have taken one each" if crashed else ""
+    message = f"{format_key_prefix(key)}{acks}{more} went in, but neither {found}, nor any other op gave {each}{crash_note}"
+    witness = {"elements": [[to_json_value(e), n] for e, n in missing.items()], "emptied": emptied.call, "crashed": crashed}
     ops = sorted({*(index for act in enqueues for index in act.ops), *emptied.ops})
-    return Anomaly(LOST, message, ops, key=plain(key), witness=witness)
+    return Anomaly(LOST, message, ops, key=to_json_value(key), witness=witness)
 
 
-def _acks(element: Hashable, queue: Queue) -> str:
+def _format_enqueues(element: Hashable, queue: Queue) -> str:
     shown = [f"#{act.call}, acknowledged at #{act.ret}{act.place}" for act in queue.attempts[element] if act.ret != NEVER]
     out = queue.count_taken(element)
-    return "; ".join(shown[:3]) + (f"; came out {times(out)}" if out else "")
+    return "; ".join(shown[:3]) + (f"; came out {format_times(out)}" if out else "")
 
 
-def _tell_phantom(key: Hashable, element: Hashable, taker: Act, tries: list[Act]) -> Anomaly:
+def _explain_phantom(key: Hashable, element: Hashable, taker: Act, tries: list[Act]) -> Anomaly:
     why = f"its first enqueue began later (#{tries[0].call})" if tries else "no enqueue of it can have happened"
-    message = f"{in_key(key)}{taker.f} #{taker.call}{taker.place} gave {show(element)}, but {why}"
-    return Anomaly(PHANTOM, message, taker.ops, key=plain(key), witness={"element": plain(element), "taken": [taker.call]})
+    message = f"{format_key_prefix(key)}{taker.f} #{taker.call}{taker.place} gave {format_value(element)}, but {why}"
+    return Anomaly(PHANTOM, message, taker.ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [taker.call]})
 
 
-def _tell_duplicate(key: Hashable, element: Hashable, given: list[Act], tries: list[Act]) -> Anomaly:
+def _explain_duplicate(key: Hashable, element: Hashable, given: list[Act], tries: list[Act]) -> Anomaly:
     takers = given[-len(tries) - 1 :]  # one more than was possible
     quoted = " and ".join(f"{taker.f} #{taker.call}{taker.place}" for taker in takers[-4:])
-    by_then = f"by #{given[-1].ret} {show(element)} had gone in {times(len(tries))} at most"
-    message = f"{in_key(key)}{by_then}, and come out {times(len(given))}, lastly of {quoted}"
+    by_then = f"by #{given[-1].ret} {format_value(element)} had gone in {format_times(len(tries))} at most"
+    message = f"{format_key_prefix(key)}{by_then}, and come out {format_times(len(given))}, lastly of {quoted}"
     ops = sorted({index for act in [*takers, *tries] for index in act.ops})
-    return Anomaly(DUPLICATE, message, ops, key=plain(key), witness={"element": plain(element), "taken": [act.call for act in takers]})
+    return Anomaly(DUPLICATE, message, ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [act.call for act in takers]})
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether the quoted ops are in the history and demonstrate the anomaly, recounting every op."""
-    acts, witness = of_key(history, anomaly.key), anomaly.witness
-    puts, takes, crashed_takes = _by_element(history, anomaly.key)
+    acts, witness = get_acts_of_key(history, anomaly.key), anomaly.witness
+    puts, takes, crashed_takes = _index_by_element(history, anomaly.key)
     if anomaly.type == LOST:
         emptied = next(act for act in reversed(acts) if act.call == witness["emptied"])
         if not emptied.ok or not (emptied.f == "drain" or (emptied.f == "dequeue" and emptied.given is None)):
             return False
         untaken = 0
         for value, _ in witness["elements"]:
-            before = sorted(act.call for act in puts.get(ident(value), ()) if act.ret < emptied.call)
-            ends = [act.ret for act in takes.get(ident(value), ())]
+            before = sorted(act.call for act in puts.get(to_hashable(value), ()) if act.ret < emptied.call)
+            ends = [act.ret for act in takes.get(to_hashable(value), ())]
             # The enqueues from the n-th on need as many ops that completed after it began; the largest deficit was not taken.
             untaken += max([0, *(len(before) - n - sum(end > call for end in ends) for n, call in enumerate(before))])
         return untaken > len(crashed_takes) and not any(act.f == "drain" for act in crashed_takes)
-    element = ident(witness["element"])
+    element = to_hashable(witness["element"])
     calls = [act.call for act in puts.get(element, ())]
     quoted = [act for act in takes.get(element, ()) if act.call in witness["taken"]]
     if anomaly.type == PHANTOM:
@@ -279,24 +279,24 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     return len(quoted) >= len(witness["taken"]) > sum(call < max(act.ret for act in quoted) for call in calls)
 
 
-@remembered
-def _by_element(history: History, key: Any) -> tuple[dict[Hashable, list[Act]], dict[Hashable, list[Act]], list[Act]]:
+@cached_parser
+def _index_by_element(history: History, key: Any) -> tuple[dict[Hashable, list[Act]], dict[Hashable, list[Act]], list[Act]]:
     """Return, for the verifier, each element's enqueues that did not fail, the ops that returned it, and the crashed takes."""
     puts: dict[Hashable, list[Act]] = {}
     takes: dict[Hashable, list[Act]] = {}
     crashed_takes = []
-    for act in of_key(history, key):
+    for act in get_acts_of_key(history, key):
         if act.outcome == FAIL or act.f == "ack":
             continue
         if act.f == "enqueue":
-            puts.setdefault(ident(act.asked), []).append(act)
+            puts.setdefault(to_hashable(act.asked), []).append(act)
         elif act.outcome == INFO:
             crashed_takes.append(act)
         else:
-            for value in _values(act):
-                takes.setdefault(ident(value), []).append(act)
+            for value in _returned_values(act):
+                takes.setdefault(to_hashable(value), []).append(act)
     return puts, takes, crashed_takes
 
 
-def _values(act: Act) -> list[Any]:
+def _returned_values(act: Act) -> list[Any]:
     return list(act.given) if act.f == "drain" else [] if act.given is None else [act.given]

@@ -32,18 +32,18 @@ from typing import NamedTuple
 
 from splitbrain.checkers.transactions.components import strong_components
 from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW, WR, WW
-from splitbrain.checkers.transactions.region import ANY, APPENDS, READS, Automaton, Path, Region, Table, with_process
+from splitbrain.checkers.transactions.component_graph import ANY_DEPENDENCY, WW_ONLY, WW_OR_WR, Automaton, Path, ComponentGraph, TransitionTable, allow_process_edges
 
-FAR = 1 << 30
-FIRST = frozenset({0})
+NO_LIMIT = 1 << 30
+ACCEPT_START_STATE = frozenset({0})
 # States: 0 no rw edge yet; 1, 2 one rw edge; 3, 4 several, none adjacent. In 1 and 3 the last edge was rw, so another may not follow.
-APART: Table = ((0, 0, 1, -1), (2, 2, -1, -1), (2, 2, 3, -1), (4, 4, -1, -1), (4, 4, 3, -1))
-ONE: Table = ((0, 0, 1, -1), (1, 1, -1, -1))  # the state is the number of rw edges
-TOUCHING: Table = ((0, 0, 1, -1), (0, 0, 2, -1), (2, 2, 2, -1))  # 1: the last edge was rw; 2: two rw edges were adjacent
-BASES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
+NONADJACENT_RW: TransitionTable = ((0, 0, 1, -1), (2, 2, -1, -1), (2, 2, 3, -1), (4, 4, -1, -1), (4, 4, 3, -1))
+SINGLE_RW: TransitionTable = ((0, 0, 1, -1), (1, 1, -1, -1))  # the state is the number of rw edges
+ADJACENT_RW: TransitionTable = ((0, 0, 1, -1), (0, 0, 2, -1), (2, 2, 2, -1))  # 1: the last edge was rw; 2: two rw edges were adjacent
+BASE_TYPES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
 # Type -> the types that make a search for it unnecessary.
-FAMILY = {"G0": ("G0",), "G1c": ("G0", "G1c"), "G-single-item": BASES[2:3], "G-nonadjacent-item": BASES[2:4], "G2-item": BASES[2:5]}
-CYCLE_TYPES = tuple(base + suffix for suffix in ("", "-process", "-realtime") for base in BASES)
+IMPLIED_BY = {"G0": ("G0",), "G1c": ("G0", "G1c"), "G-single-item": BASE_TYPES[2:3], "G-nonadjacent-item": BASE_TYPES[2:4], "G2-item": BASE_TYPES[2:5]}
+CYCLE_TYPES = tuple(base + suffix for suffix in ("", "-process", "-realtime") for base in BASE_TYPES)
 
 
 class Cycle(NamedTuple):
@@ -53,7 +53,7 @@ class Cycle(NamedTuple):
     steps: Path
 
 
-def cycles(plain: Region, process: Region | None = None, realtime: Region | None = None) -> Iterator[Cycle]:
+def find_component_cycles(plain: ComponentGraph, process: ComponentGraph | None = None, realtime: ComponentGraph | None = None) -> Iterator[Cycle]:
     """Yield one shortest cycle of each type that the component contains and that no other type found there implies.
 
     `process` and `realtime` are the same component with the extra dependencies that can be inferred only by assuming process order or
@@ -63,12 +63,12 @@ def cycles(plain: Region, process: Region | None = None, realtime: Region | None
     realtime = realtime or process
     found: set[str] = set()
     for suffix, region in (("", plain), ("-process", process), ("-realtime", realtime)):
-        for base in BASES:
-            if any(other + other_suffix in found for other in FAMILY[base] for other_suffix in ("", suffix)):
+        for base in BASE_TYPES:
+            if any(other + other_suffix in found for other in IMPLIED_BY[base] for other_suffix in ("", suffix)):
                 continue
             path = _FINDERS[suffix][base](region)
             # Real time may have contributed only inferred dependencies, so also look for a cycle without a real-time step.
-            if suffix == "-realtime" and realtime is not process and not any(other + "-process" in found for other in FAMILY[base]):
+            if suffix == "-realtime" and realtime is not process and not any(other + "-process" in found for other in IMPLIED_BY[base]):
                 inferred_path = _FINDERS["-process"][base](region)
                 path = inferred_path if path is None or (inferred_path is not None and len(inferred_path) < len(path)) else path
             if path is not None:
@@ -79,12 +79,12 @@ def cycles(plain: Region, process: Region | None = None, realtime: Region | None
                 yield Cycle(base + suffix, steps)
 
 
-def _loop(table: Table) -> Callable[[Region], Path | None]:
+def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Path | None]:
     """Return a function that finds the shortest cycle over the edge kinds that a one-state table allows."""
     kinds = frozenset(kind for kind in (WW, WR, RW, PROCESS) if table[0][kind] == 0)
-    automaton = Automaton(table, 0, FIRST)
+    automaton = Automaton(table, 0, ACCEPT_START_STATE)
 
-    def find(region: Region) -> Path | None:
+    def find(region: ComponentGraph) -> Path | None:
         component = strong_components(region.adjacency(kinds))
         sizes: dict[int, int] = {}
         for number in component:
@@ -92,7 +92,7 @@ def _loop(table: Table) -> Callable[[Region], Path | None]:
         best: Path | None = None
         for start in range(len(region)):
             if sizes[component[start]] > 1:
-                limit = FAR if best is None else len(best) - 1
+                limit = NO_LIMIT if best is None else len(best) - 1
                 # Each cycle is found from its smallest vertex (floor). Components with a lower number cannot lead back to
                 # start.
                 path = region.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
@@ -104,20 +104,20 @@ def _loop(table: Table) -> Callable[[Region], Path | None]:
     return find
 
 
-def shortest_loop(region: Region) -> Path | None:
+def find_shortest_ww_wr_cycle(region: ComponentGraph) -> Path | None:
     """Return the shortest cycle of ww and wr edges, or None."""
-    return _loop(READS)(region)
+    return _plain_cycle_finder(WW_OR_WR)(region)
 
 
-def _through_rw(
-    automaton: Automaton, prune_by_rank: bool, candidates: Callable[[Region], Iterable[int] | None]
-) -> Callable[[Region], Path | None]:
+def _rw_cycle_finder(
+    automaton: Automaton, prune_by_rank: bool, candidates: Callable[[ComponentGraph], Iterable[int] | None]
+) -> Callable[[ComponentGraph], Path | None]:
     """Return a function that finds the shortest cycle made of an rw edge u -> v and an accepted path from v to u.
 
     `candidates` gives the vertices that can be on such a cycle, or None for all. `prune_by_rank` is valid only for paths without rw edges.
     """
 
-    def find(region: Region) -> Path | None:
+    def find(region: ComponentGraph) -> Path | None:
         allowed = candidates(region)
         if allowed is not None:
             inside = [0] * len(region)
@@ -134,7 +134,7 @@ def _through_rw(
             if allowed is not None:
                 # Reuse the rank filter to stay among the candidates.
                 rank, low = inside, 1
-            limit = FAR if best is None else len(best) - 2  # with the closing edge, it must be shorter than the best
+            limit = NO_LIMIT if best is None else len(best) - 2  # with the closing edge, it must be shorter than the best
             path = region.find_shortest_path(automaton, target, frozenset(sources).__contains__, limit, rank=rank, low=low)
             if path is not None:
                 best = [*path, (path[-1][2], RW, target)]
@@ -145,11 +145,11 @@ def _through_rw(
     return find
 
 
-def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
+def _nonadjacent_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int]]:
     """Return a function that lists the vertices on closed walks that have an rw edge but no two adjacent ones."""
     kinds = frozenset({WW, WR, PROCESS} if process else {WW, WR})
 
-    def candidates(region: Region) -> Iterable[int]:
+    def candidates(region: ComponentGraph) -> Iterable[int]:
         # Split each vertex v in two: 2v + 1 is entered by rw and may not be left by rw; 2v is entered by any other edge.
         product: list[list[int]] = []
         without_rw = region.adjacency(kinds)
@@ -169,11 +169,11 @@ def _apart(process: bool) -> Callable[[Region], Iterable[int]]:
     return candidates
 
 
-def _cyclic(process: bool) -> Callable[[Region], Iterable[int]]:
+def _cyclic_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int]]:
     """Return a function that lists the vertices on cycles of dependencies, including process edges if `process` is set."""
     kinds = frozenset({WW, WR, RW, PROCESS} if process else {WW, WR, RW})
 
-    def candidates(region: Region) -> Iterable[int]:
+    def candidates(region: ComponentGraph) -> Iterable[int]:
         component = strong_components(region.adjacency(kinds))
         sizes: dict[int, int] = {}
         for number in component:
@@ -183,17 +183,17 @@ def _cyclic(process: bool) -> Callable[[Region], Iterable[int]]:
     return candidates
 
 
-def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
+def _realtime_cycle_finder(automaton: Automaton) -> Callable[[ComponentGraph], Path | None]:
     """Return a function that finds the shortest cycle made of one real-time step a -> b and an accepted path from b to a."""
 
-    def find(region: Region) -> Path | None:
+    def find(region: ComponentGraph) -> Path | None:
         # One linear pass decides whether such a cycle exists. Its start is tried first, to bound the other searches.
-        seed = _latest_start(region, automaton)
+        seed = _find_realtime_start(region, automaton)
         if seed is None:
             return None
         best: Path | None = None
         for start in (seed, *range(len(region))):
-            limit = FAR if best is None else len(best) - 2
+            limit = NO_LIMIT if best is None else len(best) - 2
             path = region.find_shortest_path(automaton, start, partial(region.has_realtime_edge_back, start), limit)
             if path is not None:
                 best = [*path, (path[-1][2], REALTIME, start)]
@@ -204,7 +204,7 @@ def _closed_by_time(automaton: Automaton) -> Callable[[Region], Path | None]:
     return find
 
 
-def _latest_start(region: Region, automaton: Automaton) -> int | None:
+def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | None:
     """Return a vertex with an accepted path to a transaction that completed before the vertex was invoked, or None.
 
     Starts are tried from the latest invocation to the earliest. A vertex only needs the latest invocation that reaches it, and the latest
@@ -233,31 +233,31 @@ def _latest_start(region: Region, automaton: Automaton) -> int | None:
     return None
 
 
-def _everywhere(region: Region) -> None:
+def _all_candidates(region: ComponentGraph) -> None:
     return None
 
 
-def _finders(process: bool) -> dict[str, Callable[[Region], Path | None]]:
+def _build_finders(process: bool) -> dict[str, Callable[[ComponentGraph], Path | None]]:
     """Return the search function for each cycle type, with or without process edges."""
-    widen = with_process if process else tuple
+    widen = allow_process_edges if process else tuple
     return {
-        "G0": _loop(widen(APPENDS)),
-        "G1c": _loop(widen(READS)),
-        "G-single-item": _through_rw(Automaton(widen(READS), 0, FIRST), True, _everywhere),
+        "G0": _plain_cycle_finder(widen(WW_ONLY)),
+        "G1c": _plain_cycle_finder(widen(WW_OR_WR)),
+        "G-single-item": _rw_cycle_finder(Automaton(widen(WW_OR_WR), 0, ACCEPT_START_STATE), True, _all_candidates),
         # Start in state 1, just after the closing rw edge, and accept only state 4, in which that edge may follow.
-        "G-nonadjacent-item": _through_rw(Automaton(widen(APART), 1, frozenset({4})), False, _apart(process)),
-        "G2-item": _through_rw(Automaton(widen(ANY), 0, FIRST), False, _cyclic(process)),
+        "G-nonadjacent-item": _rw_cycle_finder(Automaton(widen(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(process)),
+        "G2-item": _rw_cycle_finder(Automaton(widen(ANY_DEPENDENCY), 0, ACCEPT_START_STATE), False, _cyclic_candidates(process)),
     }
 
 
-_FINDERS: dict[str, dict[str, Callable[[Region], Path | None]]] = {
-    "": _finders(False),
-    "-process": _finders(True),
+_FINDERS: dict[str, dict[str, Callable[[ComponentGraph], Path | None]]] = {
+    "": _build_finders(False),
+    "-process": _build_finders(True),
     "-realtime": {
-        "G0": _closed_by_time(Automaton(APPENDS, 0, FIRST)),
-        "G1c": _closed_by_time(Automaton(READS, 0, FIRST)),
-        "G-single-item": _closed_by_time(Automaton(ONE, 0, frozenset({1}))),
-        "G-nonadjacent-item": _closed_by_time(Automaton(APART, 0, frozenset({3, 4}))),
-        "G2-item": _closed_by_time(Automaton(TOUCHING, 0, frozenset({2}))),
+        "G0": _realtime_cycle_finder(Automaton(WW_ONLY, 0, ACCEPT_START_STATE)),
+        "G1c": _realtime_cycle_finder(Automaton(WW_OR_WR, 0, ACCEPT_START_STATE)),
+        "G-single-item": _realtime_cycle_finder(Automaton(SINGLE_RW, 0, frozenset({1}))),
+        "G-nonadjacent-item": _realtime_cycle_finder(Automaton(NONADJACENT_RW, 0, frozenset({3, 4}))),
+        "G2-item": _realtime_cycle_finder(Automaton(ADJACENT_RW, 0, frozenset({2}))),
     },
 }

@@ -13,7 +13,7 @@ WW, WR, RW, PROCESS, REALTIME = range(5)
 KINDS = ("ww", "wr", "rw", "process", "realtime")
 
 
-class Proof(Protocol):
+class EdgeEvidence(Protocol):
     """The evidence for an edge. The cycle search uses only its kind."""
 
     @property
@@ -22,10 +22,10 @@ class Proof(Protocol):
         ...
 
 
-Graph = Mapping[tuple[int, int], Proof]  # (from, to) as transaction numbers -> the evidence for that edge
+Graph = Mapping[tuple[int, int], EdgeEvidence]  # (from, to) as transaction numbers -> the evidence for that edge
 
 
-def group(edges: Graph, inside: Collection[int] | None = None) -> dict[int, list[tuple[int, int]]]:
+def group_by_source(edges: Graph, inside: Collection[int] | None = None) -> dict[int, list[tuple[int, int]]]:
     """Return the edges by source as sorted (target, kind) pairs. If `inside` is given, keep only edges between those transactions."""
     pairs = edges if inside is None else [pair for pair in edges if pair[0] in inside and pair[1] in inside]
     following: dict[int, list[tuple[int, int]]] = {}

@@ -18,7 +18,7 @@ from splitbrain.harness.compiled.kernels import njit
 
 
 @njit(cache=True, nogil=True)
-def adjacency(count, source, target, offset, following):  # type: ignore[no-untyped-def]
+def fill_adjacency(count, source, target, offset, following):  # type: ignore[no-untyped-def]
     """Fill the zeroed `offset` and `following` so that the successors of v are following[offset[v] : offset[v + 1]]. O(V + E).
 
     This is a counting sort by source, which keeps the given order of each vertex's edges.
@@ -34,7 +34,7 @@ def adjacency(count, source, target, offset, following):  # type: ignore[no-unty
 
 
 @njit(cache=True, nogil=True)
-def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def]
+def is_acyclic_kernel(count, offset, following, call, ret):  # type: ignore[no-untyped-def]
     """Return True if the edges and real time together have no cycle. The first len(call) vertices are transactions.
 
     Uses Kahn's topological sort (1962), O(V + E).
@@ -69,7 +69,7 @@ def forward(count, offset, following, call, ret):  # type: ignore[no-untyped-def
 
 
 @njit(cache=True, nogil=True)
-def chain(lines, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
+def fill_realtime_chain(lines, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
     """Write the edges of the real-time chain (see components.py) to `source` and `target`, and return (edges, helpers) as counts.
 
     Helpers are numbered from `first_helper`. `lines` is the number of ops, and `never` the value of `ret` for an unknown outcome.
@@ -103,7 +103,7 @@ def chain(lines, call, ret, committed, never, first_helper, source, target):  # 
 
 
 @njit(cache=True, nogil=True)
-def components(count, offset, following, component):  # type: ignore[no-untyped-def]
+def fill_components(count, offset, following, component):  # type: ignore[no-untyped-def]
     """Fill `component` with the strongly connected component of each vertex, and return the number of components.
 
     An edge between components goes to the smaller number. This is Tarjan's algorithm (1972), O(V + E), as in components.py.

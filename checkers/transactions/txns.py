@@ -13,13 +13,13 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.op import FAIL, INFO, OK, Op
+from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 
 NEVER = 1 << 62  # the completion position of an op that has no known end
 APPEND, READ, WRITE = "append", "r", "w"
-_ANOTHER = re.compile(r"-?\d[\d.eE+-]*|null|true|false|[\[{].*|\s*", re.S)
+_LOOKS_LIKE_NON_STRING = re.compile(r"-?\d[\d.eE+-]*|null|true|false|[\[{].*|\s*", re.S)
 
 
 class Unseen(Enum):
@@ -29,10 +29,10 @@ class Unseen(Enum):
 
 
 UNSEEN: Final = Unseen.UNSEEN  # in place of a register's value: the result of the read is unknown
-Micro = Callable[[int, list[Any], str], Iterable["Mop"]]
+MopParser = Callable[[int, list[Any], str], Iterable["Mop"]]
 
 
-class Odd(NamedTuple):
+class JsonValue(NamedTuple):
     """A key or element that is neither a string nor a plain integer, represented by its type name and its JSON text."""
 
     type: str
@@ -72,36 +72,36 @@ class Txn(NamedTuple):
         return [self.call] if self.done is None else [self.call, self.done]
 
 
-def ident(value: Any) -> Hashable:
+def to_hashable(value: Any) -> Hashable:
     """Return a hashable form of a key or element that equals only values of the same type and value."""
     if type(value) is int or type(value) is str:
         return value
-    return Odd(type(value).__name__, msgspec.json.encode(value, enc_hook=str, order="deterministic").decode())
+    return JsonValue(type(value).__name__, msgspec.json.encode(value, enc_hook=str, order="deterministic").decode())
 
 
-def plain(value: Hashable) -> Any:
+def to_json_value(value: Hashable) -> Any:
     """Convert a result of `to_hashable` back to its JSON value."""
-    return msgspec.json.decode(value.json) if isinstance(value, Odd) else value
+    return msgspec.json.decode(value.json) if isinstance(value, JsonValue) else value
 
 
-def show(value: Hashable) -> str:
+def format_value(value: Hashable) -> str:
     """Format a key or element. A string that could be mistaken for another type of value is quoted."""
-    if isinstance(value, str) and _ANOTHER.fullmatch(value):
+    if isinstance(value, str) and _LOOKS_LIKE_NON_STRING.fullmatch(value):
         return f'"{value}"'
-    return value.json if isinstance(value, Odd) else str(value)
+    return value.json if isinstance(value, JsonValue) else str(value)
 
 
-def read_txns(history: History) -> list[Txn]:
+def read_list_txns(history: History) -> list[Txn]:
     """Return the clients' list transactions in order of invocation. Raise HistoryError for an op that is not one."""
-    return [_txn(number, call, _mops) for number, call in enumerate(history.calls())]
+    return [_parse_txn(number, call, _parse_list_mops) for number, call in enumerate(history.calls())]
 
 
 def read_register_txns(history: History) -> list[Txn]:
     """Return the clients' register transactions in order of invocation. Raise HistoryError for an op that is not one."""
-    return [_txn(number, call, _register_mops) for number, call in enumerate(history.calls())]
+    return [_parse_txn(number, call, _parse_register_mops) for number, call in enumerate(history.calls())]
 
 
-def told(call: Call) -> tuple[Op, bool]:
+def select_mops_op(call: Call) -> tuple[Op, bool]:
     """Return the op that lists a transaction's micro-ops, and whether that op also has the results of its reads.
 
     If the outcome is unknown, some clients report only how far they got. The remaining micro-ops may have happened too, so the invocation
@@ -112,12 +112,12 @@ def told(call: Call) -> tuple[Op, bool]:
         return call.invoke, False
     if call.outcome == FAIL:
         return done if not call.invoke.value and isinstance(done.value, list) else call.invoke, False
-    if call.outcome == INFO and left_out(call.invoke.value, done.value) is not None:
+    if call.outcome == INFO and find_missing_write(call.invoke.value, done.value) is not None:
         return call.invoke, False
     return done, True
 
 
-def left_out(asked: Any, done: list[Any]) -> list[Any] | None:
+def find_missing_write(asked: Any, done: list[Any]) -> list[Any] | None:
     """Return a write of the invocation (`asked`) that is missing from the completion, or None."""
     for at, mop in enumerate(asked if isinstance(asked, list) else ()):
         if type(mop) is not list or len(mop) != 3 or mop[0] == READ or mop[2] is None:  # null: the value is known only afterwards
@@ -127,15 +127,15 @@ def left_out(asked: Any, done: list[Any]) -> list[Any] | None:
     return None
 
 
-def _txn(number: int, call: Call, parse_mops: Micro) -> Txn:
+def _parse_txn(number: int, call: Call, parse_mops: MopParser) -> Txn:
     outcome, done = call.outcome, call.completion
-    op, has_results = told(call)
+    op, has_results = select_mops_op(call)
     if not isinstance(op.value, list):
         raise HistoryError(
             f"op {op.index}: a transaction's value is a list of micro-ops, not {str(op.value)[:60]!r}",
             way_out='each is [f, key, value], f being "r", "append" or "w"',
         )
-    if outcome == OK and (missing := left_out(call.invoke.value, op.value)) is not None:
+    if outcome == OK and (missing := find_missing_write(call.invoke.value, op.value)) is not None:
         raise HistoryError(
             f"op {op.index}: it acknowledges a transaction without {str(missing)[:60]}, which op {call.invoke.index} asked for",
             way_out="a completion's value has all micro-ops of its invocation",
@@ -146,7 +146,7 @@ def _txn(number: int, call: Call, parse_mops: Micro) -> Txn:
     return Txn(number, call.invoke.process, call.invoke.index, ret, None if done is None else done.index, outcome, mops)
 
 
-def _mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
+def _parse_list_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
     for mop in value:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (APPEND, READ):
             raise HistoryError(
@@ -155,11 +155,11 @@ def _mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
             )
         kind, key, argument = mop
         if kind == APPEND:
-            yield Mop(kind, ident(key), ident(argument))
+            yield Mop(kind, to_hashable(key), to_hashable(argument))
         elif argument is None or outcome == FAIL:
-            yield Mop(kind, ident(key), () if outcome == OK else None)
+            yield Mop(kind, to_hashable(key), () if outcome == OK else None)
         elif isinstance(argument, list):
-            yield Mop(kind, ident(key), tuple(map(ident, argument)))
+            yield Mop(kind, to_hashable(key), tuple(map(to_hashable, argument)))
         else:
             raise HistoryError(
                 f"op {index}: a read of {str(key)[:30]!r} returned {str(argument)[:60]!r}, not a list",
@@ -167,7 +167,7 @@ def _mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
             )
 
 
-def _register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
+def _parse_register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
     """Parse register micro-ops. A read is UNSEEN if its transaction failed, or if the outcome is unknown and it reports null."""
     for mop in value:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (WRITE, READ):
@@ -177,6 +177,6 @@ def _register_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
             )
         kind, key, argument = mop
         if kind == READ and (outcome == FAIL or (outcome == INFO and argument is None)):
-            yield Mop(kind, ident(key), UNSEEN)
+            yield Mop(kind, to_hashable(key), UNSEEN)
         else:
-            yield Mop(kind, ident(key), None if argument is None else ident(argument))
+            yield Mop(kind, to_hashable(key), None if argument is None else to_hashable(argument))

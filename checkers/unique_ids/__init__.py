@@ -8,10 +8,10 @@ Source: Jepsen's unique-ids.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"unique-ids": Model("linearizable", [CheckerSpec("unique-ids")], own=frozenset({"generate"}), reads=frozenset({"generate"}))}
 
-__getattr__ = late(__name__, "checker")
+__getattr__ = lazy_getattr(__name__, "checker")

@@ -6,15 +6,15 @@ from collections.abc import Hashable
 from functools import partial
 from typing import Any, ClassVar
 
-from splitbrain.checkers.acts import Act, acts_by_key, in_key, of_key, strange
+from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings
-from splitbrain.checkers.transactions.txns import ident, plain, show
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 DUPLICATE = "duplicate-id"
-SHOWN_IDS = 48
+MAX_SHOWN_IDS = 48
 
 
 class UniqueIds:
@@ -33,45 +33,45 @@ class UniqueIds:
         values: list[Any] = []
         for key, acts in acts_by_key(history).items():
             attempted += len(acts)
-            holders = _holders(acts)
+            holders = _group_by_id(acts)
             given += sum(map(len, holders.values()))
-            values += [plain(id_) for id_ in holders]
+            values += [to_json_value(id_) for id_ in holders]
             for id_, owners in holders.items():
                 if len(owners) > 1:
-                    duplicated[in_key(key) + show(id_)] = len(owners)
-                    findings.add(DUPLICATE, (), partial(_tell, key, id_, owners))
+                    duplicated[format_key_prefix(key) + format_value(id_)] = len(owners)
+                    findings.add(DUPLICATE, (), partial(_explain, key, id_, owners))
         facts: dict[str, Any] = {"attempted": attempted, "acknowledged": given}
-        facts["duplicated"] = dict(sorted(duplicated.items(), key=lambda item: (-item[1], item[0]))[:SHOWN_IDS])
+        facts["duplicated"] = dict(sorted(duplicated.items(), key=lambda item: (-item[1], item[0]))[:MAX_SHOWN_IDS])
         if values and (all(type(value) is int for value in values) or all(type(value) is str for value in values)):
             facts["range"] = [min(values), max(values)]
         return findings.verdict(facts, "" if any(value is not None for value in values) else "no generate returned an id")
 
 
-def _holders(acts: list[Act]) -> dict[Hashable, list[Act]]:
+def _group_by_id(acts: list[Act]) -> dict[Hashable, list[Act]]:
     holders: dict[Hashable, list[Act]] = {}
     for act in acts:
         if act.f != "generate":
-            raise strange(act, f"{act.f!r} is not `generate`")
+            raise make_unsupported_op_error(act, f"{act.f!r} is not `generate`")
         if act.ok:
-            holders.setdefault(ident(act.given), []).append(act)
+            holders.setdefault(to_hashable(act.given), []).append(act)
     return holders
 
 
-def _tell(key: Hashable, id_: Hashable, owners: list[Act]) -> Anomaly:
+def _explain(key: Hashable, id_: Hashable, owners: list[Act]) -> Anomaly:
     quoted = " and ".join(f"#{act.call}{act.place} (process {act.process})" for act in owners[:4])
     more = f" and {len(owners) - 4} others" if len(owners) > 4 else ""
-    message = f"{in_key(key)}the id {show(id_)} was returned {len(owners)} times: by {quoted}{more}"
+    message = f"{format_key_prefix(key)}the id {format_value(id_)} was returned {len(owners)} times: by {quoted}{more}"
     return Anomaly(
         DUPLICATE,
         message,
         sorted(index for act in owners[:4] for index in act.ops),
-        key=plain(key),
-        witness={"id": plain(id_), "given": [act.call for act in owners[:4]]},
+        key=to_json_value(key),
+        witness={"id": to_json_value(id_), "given": [act.call for act in owners[:4]]},
     )
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
     """Return whether at least two ops are quoted, and all succeeded and returned that id."""
-    given = {act.call: act.given for act in of_key(history, anomaly.key) if act.ok}
+    given = {act.call: act.given for act in get_acts_of_key(history, anomaly.key) if act.ok}
     quoted = set(anomaly.witness["given"])
-    return len(quoted) > 1 and all(call in given and ident(given[call]) == ident(anomaly.witness["id"]) for call in quoted)
+    return len(quoted) > 1 and all(call in given and to_hashable(given[call]) == to_hashable(anomaly.witness["id"]) for call in quoted)

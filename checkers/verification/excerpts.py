@@ -10,13 +10,13 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import Any
 
-from splitbrain.harness.history.columns import TYPES, LazyOps
+from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.session_columns import session_columns
-from splitbrain.harness.op import INFO, INVOKE, Op
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.core.op import INFO, INVOKE, Op
+from splitbrain.harness.core.verdict import Anomaly
 
-WINDOW = 64  # how many ops are searched first for the other half of a call
+SEARCH_WINDOW = 64  # how many ops are searched first for the other half of a call
 
 
 def is_decoded(history: History) -> bool:
@@ -86,14 +86,14 @@ class Excerpts:
     def _find_other(self, op: Op) -> int | None:
         """Return the position of the other half of a call: the process's next op for an invocation, else its previous op."""
         history, step = self.history, 1 if op.type == INVOKE else -1
-        if session_columns(history) is not None:
+        if get_session_columns(history) is not None:
             return op.index + step
         arrays = history.txns or history.lines
         if arrays is None:
             ops, end = history.ops, len(history) if step > 0 else -1
             return next((at for at in range(op.index + step, end, step) if ops[at].process == op.process), None)
         others = arrays.process[op.index + 1 :] if step > 0 else arrays.process[: op.index][::-1]
-        for part in (others[:WINDOW], others[: WINDOW**2], others):
+        for part in (others[:SEARCH_WINDOW], others[: SEARCH_WINDOW**2], others):
             if len(found := (part == op.process).nonzero()[0]):
                 return op.index + step * (int(found[0]) + 1)
         return None

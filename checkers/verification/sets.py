@@ -13,12 +13,12 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.checkers.set_full.calls import key_of
+from splitbrain.checkers.set_full.operations import encode_element
 from splitbrain.checkers.verification.excerpts import Excerpts, is_decoded
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.keys import without_key
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.history.keys import strip_key
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.verdict import Anomaly
 
 
 class SetExcerpts:
@@ -31,14 +31,14 @@ class SetExcerpts:
 
     def of_elements(self, anomaly: Anomaly, reads: int) -> History:
         """Return the excerpt for one witness, including the set's last `reads` reads."""
-        changes = [at for element in _elements(anomaly) for at in self._changes.get(key_of(element), ())]
+        changes = [at for element in _elements(anomaly) for at in self._changes.get(encode_element(element), ())]
         last = (op.index for op in self._reads_backwards() if not self.keyed or _key(op.value) == anomaly.key)
         ops = self.excerpts.of_calls([*anomaly.ops, *changes, *islice(last, reads)]).ops
         return History([self._reduce(op) for op in ops], self.history.header)
 
     @cached_property
     def _wanted(self) -> set[Hashable]:
-        return {key_of(element) for anomaly in self.anomalies for element in _elements(anomaly)}
+        return {encode_element(element) for anomaly in self.anomalies for element in _elements(anomaly)}
 
     @cached_property
     def _changes(self) -> dict[Hashable, list[int]]:
@@ -50,7 +50,7 @@ class SetExcerpts:
         for op in self.history.ops:
             if op.type == INVOKE and op.f != "read":
                 value = op.value
-                element = value if type(value) is int else key_of(without_key(value, True) if self.keyed else value)
+                element = value if type(value) is int else encode_element(strip_key(value, True) if self.keyed else value)
                 if element in wanted and op.is_client:
                     found.setdefault(element, []).append(op.index)
         return found
@@ -82,7 +82,7 @@ def keep_last_reads(history: History, keyed: bool) -> History:
     last = {}
     for invoke, done in history.calls():
         if invoke.f == "read" and done is not None and done.type == OK:
-            last[key_of(_key(invoke.value)) if keyed else None, done.node or invoke.node] = (invoke.index, done.index)
+            last[encode_element(_key(invoke.value)) if keyed else None, done.node or invoke.node] = (invoke.index, done.index)
     kept = {index for call in last.values() for index in call}
     return History([op for op in history.ops if op.f != "read" or op.index in kept], history.header)
 

@@ -13,18 +13,18 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import ident, told
+from splitbrain.checkers.transactions.txns import to_hashable, select_mops_op
 from splitbrain.checkers.verification.excerpts import Excerpts
-from splitbrain.harness.history.columns import TYPES
+from splitbrain.harness.history.arrays.columns import TYPES
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.session_columns import session_columns
-from splitbrain.harness.op import OK
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import Anomaly
 
 Pair = tuple[Hashable, Hashable]  # (key, value); in columns, their numeric codes
 
 
-class Found(NamedTuple):
+class ValueIndex(NamedTuple):
     """Positions of invocations: all writers of a pair, one ok reader of it, and the ok transaction that read a key's longest list."""
 
     writers: dict[Pair, list[int]]
@@ -37,7 +37,7 @@ class TxnExcerpts:
 
     def __init__(self, excerpts: Excerpts, anomalies: Sequence[Anomaly]) -> None:
         self.excerpts, self.anomalies, history = excerpts, anomalies, excerpts.history
-        self.table = _Columns(history) if history.txns is not None or session_columns(history) is not None else _Objects(history)
+        self.table = _ColumnLookup(history) if history.txns is not None or get_session_columns(history) is not None else _ObjectLookup(history)
         self.first = [next(op.index for op in history.ops[:1000] if op.is_client)] if history.header.get("first_txn") else []
 
     def of_values(self, anomaly: Anomaly) -> History:
@@ -61,7 +61,7 @@ class TxnExcerpts:
         return not_ok or bool(anomaly.witness.get("edges") or anomaly.witness.get("lines"))
 
     @cached_property
-    def _found(self) -> Found:
+    def _found(self) -> ValueIndex:
         quoted = [(at, anomaly.type == "garbage-read") for anomaly in self.anomalies for at in self._quoted(anomaly)]
         return self.table.find({pair for at, elements in quoted for pair in self.table.pairs(at, elements)})
 
@@ -72,7 +72,7 @@ class TxnExcerpts:
         return {self.excerpts.call(at)[0].index for at in (*anomaly.ops, *shown)}
 
 
-class _Objects:
+class _ObjectLookup:
     """Looks up transactions in a history of Python objects."""
 
     def __init__(self, history: History) -> None:
@@ -84,21 +84,21 @@ class _Objects:
 
     def pairs(self, at: int, elements: bool) -> Iterator[Pair]:
         """Yield the (key, value) pairs that a transaction read or wrote; with `elements`, also each element of the lists it read."""
-        for _, key, value in told(self._calls[at])[0].value:
-            yield ident(key), ident(value)
+        for _, key, value in select_mops_op(self._calls[at])[0].value:
+            yield to_hashable(key), to_hashable(value)
             if elements and isinstance(value, list):
-                yield from ((ident(key), ident(element)) for element in value)
+                yield from ((to_hashable(key), to_hashable(element)) for element in value)
 
-    def find(self, pairs: set[Pair]) -> Found:
-        found, keys, lengths = Found({}, {}, {}), {key for key, _ in pairs}, dict[Hashable, int]()
+    def find(self, pairs: set[Pair]) -> ValueIndex:
+        found, keys, lengths = ValueIndex({}, {}, {}), {key for key, _ in pairs}, dict[Hashable, int]()
         for at, call in self._calls.items():
-            for f, name, value in told(call)[0].value:
-                if (key := ident(name)) not in keys or (f == "r" and call.outcome != OK):
+            for f, name, value in select_mops_op(call)[0].value:
+                if (key := to_hashable(name)) not in keys or (f == "r" and call.outcome != OK):
                     continue
                 if f == "r" and isinstance(value, list) and len(value) > lengths.get(key, 0):
                     lengths[key], found.longest[key] = len(value), at
-                elif (pair := (key, ident(value))) in pairs:
-                    _note(found, pair, at, f != "r")
+                elif (pair := (key, to_hashable(value))) in pairs:
+                    _record_access(found, pair, at, f != "r")
         return found
 
     def using(self, keys: set[Hashable]) -> list[int]:
@@ -109,18 +109,18 @@ class _Objects:
     def _by_key(self) -> dict[Hashable, list[int]]:
         found: dict[Hashable, list[int]] = {}
         for at, call in self._calls.items():
-            for _, key, _ in told(call)[0].value:
-                found.setdefault(ident(key), []).append(at)
+            for _, key, _ in select_mops_op(call)[0].value:
+                found.setdefault(to_hashable(key), []).append(at)
         return found
 
 
-class _Columns:
+class _ColumnLookup:
     """Looks up transactions in transaction or session columns, where keys and values are numeric codes."""
 
     def __init__(self, history: History) -> None:
         import numpy as np
 
-        self.txns, sessions = history.txns, session_columns(history)
+        self.txns, sessions = history.txns, get_session_columns(history)
         columns: Any = self.txns or sessions
         self.key, self.value, self.size = columns.key, columns.value, columns.size
         if self.txns is None:
@@ -137,10 +137,10 @@ class _Columns:
             for key, start, length in zip(keys, self.txns.start[mops].tolist(), self.txns.length[mops].tolist(), strict=True):
                 yield from ((key, element) for element in self.txns.elements[start : start + max(length, 0)].tolist())
 
-    def find(self, pairs: set[Pair]) -> Found:
+    def find(self, pairs: set[Pair]) -> ValueIndex:
         import numpy as np
 
-        found = Found({}, {}, {})
+        found = ValueIndex({}, {}, {})
         mops, txns = self._with_keys({key for key, _ in pairs})
         writes = self.write[mops] != 0
         counts = writes | self.ok[txns]
@@ -153,7 +153,7 @@ class _Columns:
         rows = (self.key[mops[named]], self.value[mops[named]], self.call[txns[named]], writes[named])
         for key, value, at, write in zip(*(column.tolist() for column in rows), strict=True):
             if (key, value) in pairs:
-                _note(found, (key, value), at, write)
+                _record_access(found, (key, value), at, write)
         return found
 
     def using(self, keys: set[Hashable]) -> list[int]:
@@ -189,7 +189,7 @@ def _is_among(numbers: Any, wanted: set[Hashable]) -> Any:
     return among
 
 
-def _note(found: Found, pair: Pair, at: int, write: bool) -> None:
+def _record_access(found: ValueIndex, pair: Pair, at: int, write: bool) -> None:
     if write:
         found.writers.setdefault(pair, []).append(at)
     else:

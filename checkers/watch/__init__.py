@@ -25,9 +25,9 @@ Source: the nine guarantees that etcd's robustness tests check.
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
-from splitbrain.harness.checker import Model
-from splitbrain.harness.checker_spec import CheckerSpec
+from splitbrain.checkers import lazy_getattr
+from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MEANS = {
     "watch-unordered": "a watcher was told of changes in a wrong order",
@@ -43,4 +43,4 @@ MEANS = {
 }
 MODELS = {"watch": Model("linearizable", [CheckerSpec("watch")], own=frozenset({"watch"}), reads=frozenset({"watch"}))}
 
-__getattr__ = late(__name__, Watch="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, Watch="checker", verify_witness="witness")

@@ -9,31 +9,17 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import ClassVar
 
-from splitbrain.checkers.findings import Findings, unordered
-from splitbrain.checkers.transactions.txns import NEVER, plain, show
-from splitbrain.checkers.watch.model import Model
-from splitbrain.checkers.watch.rules import (  # fmt: skip
-    BOOKMARK,
-    CREATE,
-    DUPLICATE,
-    FILTER,
-    GAP,
-    PHANTOM,
-    PREV,
-    RESUME,
-    SPLIT,
-    UNORDERED,
-    WRONG,
-    Broken,
-    broken,
-)
-from splitbrain.checkers.watch.streams import Event, Mark, Write, read
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.findings import Findings, unknown_without_real_time
+from splitbrain.checkers.transactions.txns import NEVER, to_json_value, format_value
+from splitbrain.checkers.watch.model import WriteSequence
+from splitbrain.checkers.watch.rules import BOOKMARK, CREATE, DUPLICATE, FILTER, GAP, PHANTOM, PREV, RESUME, SPLIT, UNORDERED, WRONG, Violation, find_stream_violations
+from splitbrain.checkers.watch.streams import Event, ProgressMark, Write, read_writes_and_streams
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.verdict import Anomaly, Verdict
+from splitbrain.harness.core.verdict import Anomaly, Verdict
 
-ORDER, SHARED = "revision-order", "shared-revision"
-SEVERITY = (PHANTOM, WRONG, GAP, RESUME, BOOKMARK, SPLIT, DUPLICATE, UNORDERED, FILTER, PREV, CREATE, SHARED, ORDER)
+REVISION_ORDER, SHARED_REVISION = "revision-order", "shared-revision"
+SEVERITY = (PHANTOM, WRONG, GAP, RESUME, BOOKMARK, SPLIT, DUPLICATE, UNORDERED, FILTER, PREV, CREATE, SHARED_REVISION, REVISION_ORDER)
 
 
 class Watch:
@@ -47,21 +33,21 @@ class Watch:
         The facts are "streams", "events", "marks", "writes", "unplaced" (writes with unknown revision) and "revisions". Counts are of wrong
         or missing events, or of writes.
         """
-        if (verdict := unordered(history)) is not None:
+        if (verdict := unknown_without_real_time(history)) is not None:
             return verdict
-        writes, streams = read(history)
-        model = Model(writes, streams)
+        writes, streams = read_writes_and_streams(history)
+        model = WriteSequence(writes, streams)
         findings = Findings(context.expected, SEVERITY)
         for stream, event in model.phantom_events:
-            findings.add(PHANTOM, (), partial(_tell, Broken(PHANTOM, stream, event), model))
+            findings.add(PHANTOM, (), partial(_explain_violation, Violation(PHANTOM, stream, event), model))
         for stream, event in model.wrong_events:
-            findings.add(WRONG, (), partial(_tell, Broken(WRONG, stream, event), model))
+            findings.add(WRONG, (), partial(_explain_violation, Violation(WRONG, stream, event), model))
         for stream in streams:
-            for violation in broken(stream, model):
-                findings.add(violation.type, (), partial(_tell, violation, model))
-        for type_, first, second in misnumbered(writes):
-            models = ("linearizable",) if type_ == ORDER else ()
-            findings.add(type_, models, partial(_tell_writes, type_, first, second))
+            for violation in find_stream_violations(stream, model):
+                findings.add(violation.type, (), partial(_explain_violation, violation, model))
+        for type_, first, second in find_revision_errors(writes):
+            models = ("linearizable",) if type_ == REVISION_ORDER else ()
+            findings.add(type_, models, partial(_explain_writes, type_, first, second))
         facts = {
             "streams": len(streams),
             "events": sum(len(stream.events) for stream in streams),
@@ -73,14 +59,14 @@ class Watch:
         return findings.verdict(facts, "" if facts["events"] else "no watch delivered an event, so nothing was observed")
 
 
-def misnumbered(writes: Sequence[Write]) -> Iterator[tuple[str, Write, Write]]:
+def find_revision_errors(writes: Sequence[Write]) -> Iterator[tuple[str, Write, Write]]:
     """Yield (type, earlier write, later write) for writes that share a revision, or whose revisions contradict real time."""
     numbered = [write for write in writes if write.revision is not None]
     holder: dict[int, Write] = {}
     for write in numbered:
         assert write.revision is not None, "it was numbered"
         if write.revision in holder:
-            yield SHARED, holder[write.revision], write
+            yield SHARED_REVISION, holder[write.revision], write
         holder.setdefault(write.revision, write)
     by_end = sorted(numbered, key=lambda write: write.ret)
     highest: Write | None = None
@@ -91,7 +77,7 @@ def misnumbered(writes: Sequence[Write]) -> Iterator[tuple[str, Write, Write]]:
             highest = ended if highest is None or _revision(ended) > _revision(highest) else highest
             at += 1
         if highest is not None and _revision(write) < _revision(highest):
-            yield ORDER, highest, write
+            yield REVISION_ORDER, highest, write
 
 
 def _revision(write: Write) -> int:
@@ -99,40 +85,40 @@ def _revision(write: Write) -> int:
     return write.revision
 
 
-def _name(event: Event) -> str:
-    value = f" {show(event.value)}" if event.kind == "put" else ""
-    return f"{event.kind} {show(event.key)}{value} at revision {event.revision}"
+def _format_event(event: Event) -> str:
+    value = f" {format_value(event.value)}" if event.kind == "put" else ""
+    return f"{event.kind} {format_value(event.key)}{value} at revision {event.revision}"
 
 
-def _tell(violation: Broken, model: Model) -> Anomaly:
+def _explain_violation(violation: Violation, model: WriteSequence) -> Anomaly:
     stream, event = violation.stream, violation.event
     watch = f"watch #{stream.call}"
     witness: dict[str, object] = {"stream": stream.call}
     ops = [stream.call, stream.ret]
     if event is not None:
-        witness |= {"revision": event.revision, "key": plain(event.key), "delivery": event.at}
+        witness |= {"revision": event.revision, "key": to_json_value(event.key), "delivery": event.at}
         if violation.type in (PREV, CREATE):
             _, previous_revision = model.value_before(event.key, event.revision)
             witness |= {
                 "made": previous_revision,
                 "known_by": model.at[previous_revision][event.key].by if previous_revision in model.at else None,
             }
-        message = f"{watch} delivered {_name(event)}{_against(violation, model)}"
+        message = f"{watch} delivered {_format_event(event)}{_explain_delivered(violation, model)}"
     else:
         assert violation.missing is not None, "an event came or is missing"
         revision, key = violation.missing
         by = violation.reference
         assert isinstance(by, int), "of what is missing somebody knows"
         change = model.at[revision][key]
-        witness |= {"revision": revision, "key": plain(key), "missing": True, "known_by": by}
+        witness |= {"revision": revision, "key": to_json_value(key), "missing": True, "known_by": by}
         ops.append(by)
-        value = f" {show(change.value)}" if change.kind == "put" else ""
-        message = f"{watch} (from revision {stream.start}) never delivered {change.kind} {show(key)}{value} at revision {revision} (#{by})"
-        message += _although(violation)
+        value = f" {format_value(change.value)}" if change.kind == "put" else ""
+        message = f"{watch} (from revision {stream.start}) never delivered {change.kind} {format_value(key)}{value} at revision {revision} (#{by})"
+        message += _explain_missing(violation)
     return Anomaly(violation.type, message, sorted(set(ops)), witness=witness)
 
 
-def _although(violation: Broken) -> str:
+def _explain_missing(violation: Violation) -> str:
     assert violation.missing is not None, "it is missing"
     revision = violation.missing[0]
     if violation.type == BOOKMARK:
@@ -143,36 +129,36 @@ def _although(violation: Broken) -> str:
     return f", though it delivered revision {later}"
 
 
-def _against(violation: Broken, model: Model) -> str:
+def _explain_delivered(violation: Violation, model: WriteSequence) -> str:
     event, reference = violation.event, violation.reference
     assert event is not None, "it came"
     if violation.type == PHANTOM:
         return ", but no write that can have happened explains it"
     if violation.type == WRONG:
         change = model.at[event.revision][event.key]
-        value = f" {show(change.value)}" if change.kind == "put" else ""
+        value = f" {format_value(change.value)}" if change.kind == "put" else ""
         return f", but #{change.by} shows that it was {change.kind}{value}"
     if violation.type == RESUME:
         return f", but it was asked for revisions after {violation.stream.start}"
     if violation.type == FILTER:
         return ", which it was not asked for"
     if violation.type == PREV:
-        return f" with the previous value {show(event.prev)}, but it was {show(reference)}"
+        return f" with the previous value {format_value(event.prev)}, but it was {format_value(reference)}"
     if violation.type == CREATE:
-        return f" as {'a' if event.create else 'no'} creation, but before it the key held {show(reference)}"
-    if isinstance(reference, Mark):
+        return f" as {'a' if event.create else 'no'} creation, but before it the key held {format_value(reference)}"
+    if isinstance(reference, ProgressMark):
         return f" after a progress mark at {reference.revision}"
     assert isinstance(reference, Event), "all others contradict an event"
     if violation.type == DUPLICATE:
         return " twice"
     if violation.type == UNORDERED:
         return f" after revision {reference.revision}"
-    return f" apart from {_name(reference)}: a revision comes whole"
+    return f" apart from {_format_event(reference)}: a revision comes whole"
 
 
-def _tell_writes(type_: str, first: Write, second: Write) -> Anomaly:
+def _explain_writes(type_: str, first: Write, second: Write) -> Anomaly:
     ops = sorted({first.call, first.ret, second.call, second.ret} - {NEVER})
-    if type_ == SHARED:
+    if type_ == SHARED_REVISION:
         message = f"{first.f} #{first.call} and {second.f} #{second.call} were both acknowledged with revision {first.revision}"
     else:
         message = (

@@ -27,7 +27,7 @@ class Change(NamedTuple):
     by: int
 
 
-class Model:
+class WriteSequence:
     """Everything that is known about the sequence of writes.
 
     at                   revision -> key -> what happened

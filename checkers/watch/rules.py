@@ -13,15 +13,15 @@ from bisect import bisect_right
 from collections.abc import Hashable, Iterator
 from typing import NamedTuple
 
-from splitbrain.checkers.watch.model import Model
-from splitbrain.checkers.watch.streams import ABSENT, NULL, PUT, Event, Mark, Stream
+from splitbrain.checkers.watch.model import WriteSequence
+from splitbrain.checkers.watch.streams import ABSENT, NULL, PUT, Event, ProgressMark, Stream
 
 UNORDERED, DUPLICATE, SPLIT, GAP, RESUME = "watch-unordered", "watch-duplicate", "watch-split", "watch-gap", "watch-resume"
 BOOKMARK, PREV, CREATE, FILTER = "watch-bookmark", "watch-prev", "watch-create", "watch-filter"
 WRONG, PHANTOM = "watch-wrong-event", "watch-phantom-event"
 
 
-class Broken(NamedTuple):
+class Violation(NamedTuple):
     """A rule that a stream violated, by a delivered `event` or by a `missing` one (revision, key).
 
     `reference` is what it contradicts: the earlier event or mark, the correct previous value, or the invocation that shows a missing
@@ -32,53 +32,53 @@ class Broken(NamedTuple):
     stream: Stream
     event: Event | None = None
     missing: tuple[int, Hashable] | None = None
-    reference: Event | Mark | Hashable | None = None
+    reference: Event | ProgressMark | Hashable | None = None
 
 
-def broken(stream: Stream, model: Model) -> Iterator[Broken]:
+def find_stream_violations(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     """Yield all violations of a stream: first those of delivered events, then the missing events by revision."""
-    yield from _came(stream, model)
-    yield from _missing(stream, model)
+    yield from _check_delivered(stream, model)
+    yield from _find_missing(stream, model)
 
 
-def _came(stream: Stream, model: Model) -> Iterator[Broken]:
+def _check_delivered(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     seen: dict[tuple[int, Hashable], Event] = {}
     first_of: dict[int, Event] = {}
     highest: Event | None = None
-    mark: Mark | None = None
+    mark: ProgressMark | None = None
     for item in stream.items:
-        if isinstance(item, Mark):
+        if isinstance(item, ProgressMark):
             mark = item if mark is None or item.revision > mark.revision else mark
             continue
         if not stream.matches_filter(item.key, item.kind):
-            yield Broken(FILTER, stream, item)
+            yield Violation(FILTER, stream, item)
         if item.revision <= stream.start:
-            yield Broken(RESUME, stream, item)
+            yield Violation(RESUME, stream, item)
         if mark is not None and item.revision <= mark.revision:
-            yield Broken(BOOKMARK, stream, item, reference=mark)
+            yield Violation(BOOKMARK, stream, item, reference=mark)
         if (item.revision, item.key) in seen:
-            yield Broken(DUPLICATE, stream, item, reference=seen[item.revision, item.key])
+            yield Violation(DUPLICATE, stream, item, reference=seen[item.revision, item.key])
         else:
             if highest is not None and item.revision < highest.revision:
-                yield Broken(UNORDERED, stream, item, reference=highest)
+                yield Violation(UNORDERED, stream, item, reference=highest)
             elif item.revision in first_of and first_of[item.revision].at != item.at:
-                yield Broken(SPLIT, stream, item, reference=first_of[item.revision])
-            yield from _previous(stream, item, model)
+                yield Violation(SPLIT, stream, item, reference=first_of[item.revision])
+            yield from _check_previous(stream, item, model)
         seen.setdefault((item.revision, item.key), item)
         first_of.setdefault(item.revision, item)
         highest = item if highest is None or item.revision > highest.revision else highest
 
 
-def _previous(stream: Stream, event: Event, model: Model) -> Iterator[Broken]:
+def _check_previous(stream: Stream, event: Event, model: WriteSequence) -> Iterator[Violation]:
     """Yield violations of the previous value and is-create, unless a write with unknown revision may explain them."""
     before, previous_revision = model.value_before(event.key, event.revision)
     others = model.possible_changes(event.key, previous_revision, event.revision)
     if event.prev is not None and event.prev != _as_prev(before) and not any(event.prev == _as_prev(value) for _, value in others):
-        yield Broken(PREV, stream, event, reference=before)
+        yield Violation(PREV, stream, event, reference=before)
     if event.create is not None and event.create != (event.kind == PUT and before == ABSENT):
         excused = event.kind == PUT and any((value == ABSENT) == event.create for _, value in others)
         if not excused:
-            yield Broken(CREATE, stream, event, reference=before)
+            yield Violation(CREATE, stream, event, reference=before)
 
 
 def _as_prev(value: Hashable) -> Hashable:
@@ -86,9 +86,9 @@ def _as_prev(value: Hashable) -> Hashable:
     return NULL if value == ABSENT else value
 
 
-def _missing(stream: Stream, model: Model) -> Iterator[Broken]:
+def _find_missing(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
     events = stream.events
-    marked = max((item.revision for item in stream.items if isinstance(item, Mark)), default=stream.start)
+    marked = max((item.revision for item in stream.items if isinstance(item, ProgressMark)), default=stream.start)
     last_delivered = max((event.revision for event in events), default=stream.start)
     delivered = {(event.revision, event.key) for event in events}
     revisions = {event.revision for event in events}
@@ -100,8 +100,8 @@ def _missing(stream: Stream, model: Model) -> Iterator[Broken]:
             if not change.sure or (revision, key) in delivered or not stream.matches_filter(key, change.kind):
                 continue
             if revision <= marked:
-                yield Broken(BOOKMARK, stream, missing=(revision, key), reference=change.by)
+                yield Violation(BOOKMARK, stream, missing=(revision, key), reference=change.by)
             elif revision in revisions:
-                yield Broken(SPLIT, stream, missing=(revision, key), reference=change.by)
+                yield Violation(SPLIT, stream, missing=(revision, key), reference=change.by)
             else:
-                yield Broken(RESUME if revision < first else GAP, stream, missing=(revision, key), reference=change.by)
+                yield Violation(RESUME if revision < first else GAP, stream, missing=(revision, key), reference=change.by)

@@ -13,16 +13,16 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import NEVER, Odd, ident
-from splitbrain.harness.errors import HistoryError
+from splitbrain.checkers.transactions.txns import NEVER, JsonValue, to_hashable
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.judge.readings import remembered
-from splitbrain.harness.op import FAIL, INFO
+from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.op import FAIL, INFO
 
 PUT, DELETE = "put", "delete"
-ABSENT = Odd("absent", "nothing")  # the value of an absent key
-NULL = ident(None)
-WAY_OUT = "see docs/checkers.md for the format of watches and their writes"
+ABSENT = JsonValue("absent", "nothing")  # the value of an absent key
+NULL = to_hashable(None)
+FORMAT_HINT = "see docs/checkers.md for the format of watches and their writes"
 
 
 class Write(NamedTuple):
@@ -47,7 +47,7 @@ class Event(NamedTuple):
     at: int
 
 
-class Mark(NamedTuple):
+class ProgressMark(NamedTuple):
     """A progress mark."""
 
     revision: int
@@ -63,7 +63,7 @@ class Stream(NamedTuple):
     key: Hashable | None
     prefix: str | None
     kinds: frozenset[str]
-    items: list[Event | Mark]
+    items: list[Event | ProgressMark]
 
     def matches_filter(self, key: Hashable, kind: str) -> bool:
         """Return whether an event matches the watch's filter."""
@@ -77,24 +77,24 @@ class Stream(NamedTuple):
         return [item for item in self.items if isinstance(item, Event)]
 
 
-@remembered
-def read(history: History) -> tuple[list[Write], list[Stream]]:
+@cached_parser
+def read_writes_and_streams(history: History) -> tuple[list[Write], list[Stream]]:
     """Return the writes and the watches in order of invocation. Raise HistoryError for an op with an invalid value."""
     writes, streams = [], []
     for call in history.calls():
         if call.invoke.f == "watch":
             if call.completion is not None and isinstance(call.completion.value, list) and call.outcome != FAIL:
-                streams.append(_stream(call))
+                streams.append(_parse_stream(call))
         elif call.invoke.f in (PUT, DELETE, "txn"):
-            changes = _changes(call)
-            if call.outcome != FAIL and changes and (write := _write(call, changes)) is not None:
+            changes = _parse_changes(call)
+            if call.outcome != FAIL and changes and (write := _parse_write(call, changes)) is not None:
                 writes.append(write)
         elif call.invoke.f not in ("get", "read", "range"):
-            raise HistoryError(f"op {call.invoke.index}: {call.invoke.f!r} is not watch, put, delete, txn or read", way_out=WAY_OUT)
+            raise HistoryError(f"op {call.invoke.index}: {call.invoke.f!r} is not watch, put, delete, txn or read", way_out=FORMAT_HINT)
     return writes, streams
 
 
-def _write(call: Call, changes: dict[Hashable, tuple[str, Hashable]]) -> Write | None:
+def _parse_write(call: Call, changes: dict[Hashable, tuple[str, Hashable]]) -> Write | None:
     """Return the parsed write, or None if it is known to have changed nothing."""
     invoke, done = call
     if done is None or call.outcome == INFO:
@@ -104,61 +104,61 @@ def _write(call: Call, changes: dict[Hashable, tuple[str, Hashable]]) -> Write |
         return Write(invoke.f, invoke.index, done.index, None, changes)
     if ext["revision"] is None:
         return None
-    return Write(invoke.f, invoke.index, done.index, _number(done.index, ext["revision"], "revision"), changes)
+    return Write(invoke.f, invoke.index, done.index, _require_int(done.index, ext["revision"], "revision"), changes)
 
 
-def _changes(call: Call) -> dict[Hashable, tuple[str, Hashable]]:
+def _parse_changes(call: Call) -> dict[Hashable, tuple[str, Hashable]]:
     index, value = call.invoke.index, call.invoke.value
     if call.invoke.f == "txn":
         if not isinstance(value, list) or not all(isinstance(mop, list) and mop and mop[0] in (PUT, DELETE, "r") for mop in value):
-            raise HistoryError(f"op {index}: {str(value)[:60]!r} is not a list of puts and deletes", way_out=WAY_OUT)
+            raise HistoryError(f"op {index}: {str(value)[:60]!r} is not a list of puts and deletes", way_out=FORMAT_HINT)
         return {
-            ident(mop[1]): (PUT, ident(mop[2])) if mop[0] == PUT else (DELETE, ABSENT)
+            to_hashable(mop[1]): (PUT, to_hashable(mop[2])) if mop[0] == PUT else (DELETE, ABSENT)
             for mop in value
             if mop[0] != "r" and len(mop) == (3 if mop[0] == PUT else 2)
         }
     if not isinstance(value, dict) or "key" not in value:
-        raise HistoryError(f"op {index}: a {call.invoke.f} of {str(value)[:60]!r} names no key", way_out=WAY_OUT)
-    return {ident(value["key"]): (PUT, ident(value.get("value"))) if call.invoke.f == PUT else (DELETE, ABSENT)}
+        raise HistoryError(f"op {index}: a {call.invoke.f} of {str(value)[:60]!r} names no key", way_out=FORMAT_HINT)
+    return {to_hashable(value["key"]): (PUT, to_hashable(value.get("value"))) if call.invoke.f == PUT else (DELETE, ABSENT)}
 
 
-def _stream(call: Call) -> Stream:
+def _parse_stream(call: Call) -> Stream:
     request, done = call.invoke.value if isinstance(call.invoke.value, dict) else {}, call.completion
     assert done is not None, "checked by the caller"
     index = done.index
-    items: list[Event | Mark] = []
+    items: list[Event | ProgressMark] = []
     for at, delivery in enumerate(done.value):
         if isinstance(delivery, dict) and "progress" in delivery:
-            items.append(Mark(_number(index, delivery["progress"], "progress mark"), at))
+            items.append(ProgressMark(_require_int(index, delivery["progress"], "progress mark"), at))
             continue
-        items += [_event(index, event, at) for event in (delivery if isinstance(delivery, list) else [delivery])]
+        items += [_parse_event(index, event, at) for event in (delivery if isinstance(delivery, list) else [delivery])]
     prefix = request.get("prefix")
     return Stream(
         call.invoke.index,
         index,
-        _number(call.invoke.index, request.get("from", 0), "start"),
-        ident(request["key"]) if request.get("key") is not None else None,
+        _require_int(call.invoke.index, request.get("from", 0), "start"),
+        to_hashable(request["key"]) if request.get("key") is not None else None,
         None if prefix is None else str(prefix),
         frozenset(request.get("kinds") or (PUT, DELETE)),
         items,
     )
 
 
-def _event(index: int, event: Any, at: int) -> Event:
+def _parse_event(index: int, event: Any, at: int) -> Event:
     if not isinstance(event, dict) or not {"revision", "key", "kind"} <= event.keys() or event["kind"] not in (PUT, DELETE):
-        raise HistoryError(f"op {index}: {str(event)[:80]!r} is not an event of a watch", way_out=WAY_OUT)
+        raise HistoryError(f"op {index}: {str(event)[:80]!r} is not an event of a watch", way_out=FORMAT_HINT)
     return Event(
-        _number(index, event["revision"], "revision"),
-        ident(event["key"]),
+        _require_int(index, event["revision"], "revision"),
+        to_hashable(event["key"]),
         event["kind"],
-        ident(event.get("value")) if event["kind"] == PUT else ABSENT,
-        ident(event["prev"]) if "prev" in event else None,
+        to_hashable(event.get("value")) if event["kind"] == PUT else ABSENT,
+        to_hashable(event["prev"]) if "prev" in event else None,
         bool(event["create"]) if event.get("create") is not None else None,
         at,
     )
 
 
-def _number(index: int, value: Any, what: str) -> int:
+def _require_int(index: int, value: Any, what: str) -> int:
     if type(value) is not int:
-        raise HistoryError(f"op {index}: the {what} {str(value)[:40]!r} is not a whole number", way_out=WAY_OUT)
+        raise HistoryError(f"op {index}: the {what} {str(value)[:40]!r} is not a whole number", way_out=FORMAT_HINT)
     return value

@@ -23,6 +23,6 @@ Source: Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025. T
 
 from __future__ import annotations
 
-from splitbrain.checkers import late
+from splitbrain.checkers import lazy_getattr
 
-__getattr__ = late(__name__, WeakIsolation="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, WeakIsolation="checker", verify_witness="witness")

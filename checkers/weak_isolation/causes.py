@@ -12,13 +12,13 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterator, Sequence
 
-from splitbrain.checkers.weak_isolation.order import Order
-from splitbrain.checkers.weak_isolation.reading import INITIAL, Read
+from splitbrain.checkers.weak_isolation.base_order import BaseOrder
+from splitbrain.checkers.weak_isolation.reads_from import INITIAL, Read
 
-WIDTH = 4096  # bits per pass
+BITS_PER_PASS = 4096  # bits per pass
 
 
-def topological(order: Order) -> list[int] | None:
+def sort_topologically(order: BaseOrder) -> list[int] | None:
     """Return the committed transactions in a topological order of session order and reads-from, or None if those have a cycle."""
     following: list[list[int]] = [[] for _ in order.reading.txns]
     waiting = [0] * len(order.reading.txns)
@@ -37,9 +37,9 @@ def topological(order: Order) -> list[int] | None:
     return sorted_ if len(sorted_) == len(order.members) else None
 
 
-def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
+def find_latest_causes(order: BaseOrder) -> Iterator[tuple[int, Read, int]]:
     """Yield (reader, read, cause) for the latest causes of each read, other than the writer that it read from."""
-    sorted_txns = topological(order)
+    sorted_txns = sort_topologically(order)
     assert sorted_txns is not None, "the caller checked that the base has no cycle"
     place = {number: at for at, number in enumerate(sorted_txns)}
     readers: dict[Hashable, list[tuple[int, Read]]] = {}
@@ -49,11 +49,11 @@ def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
             writers.setdefault(key, []).append(number)
         for read in order.reading.reads[number]:
             readers.setdefault(read.key, []).append((number, read))
-    for keys in _batches(writers, readers):
+    for keys in _batch_keys(writers, readers):
         chosen = sorted({number for key in keys for number in writers[key]}, key=place.__getitem__)
         bit = {number: at for at, number in enumerate(chosen)}
         last = max(place[readers[key][-1][0]] for key in keys)
-        reaching = _reaching(order, sorted_txns[place[chosen[0]] : last + 1], bit)
+        reaching = _propagate_bits(order, sorted_txns[place[chosen[0]] : last + 1], bit)
         for key in keys:
             mask = sum(1 << bit[number] for number in writers[key])
             for reader, read in readers[key]:
@@ -65,7 +65,7 @@ def newest_causes(order: Order) -> Iterator[tuple[int, Read, int]]:
                     remaining &= ~(reaching[top] | 1 << bit[top])
 
 
-def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tuple[int, Read]]]) -> Iterator[list[Hashable]]:
+def _batch_keys(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tuple[int, Read]]]) -> Iterator[list[Hashable]]:
     """Yield batches of the keys that are both written and read, in order of first writer, so that a batch's keys are used together."""
     batch: list[Hashable] = []
     size = 0
@@ -73,14 +73,14 @@ def _batches(writers: dict[Hashable, list[int]], readers: dict[Hashable, list[tu
         if key in readers:
             batch.append(key)
             size += len(numbers)
-            if size >= WIDTH:
+            if size >= BITS_PER_PASS:
                 yield batch
                 batch, size = [], 0
     if batch:
         yield batch
 
 
-def _reaching(order: Order, sorted_txns: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
+def _propagate_bits(order: BaseOrder, sorted_txns: Sequence[int], bit: dict[int, int]) -> dict[int, int]:
     """Map each transaction in this part of the topological order to the bits of the writers that reach it."""
     reaching: dict[int, int] = {}
     for number in sorted_txns:
@@ -94,14 +94,14 @@ def _reaching(order: Order, sorted_txns: Sequence[int], bit: dict[int, int]) -> 
     return reaching
 
 
-def reaching_bits(order: Order, bit: dict[int, int]) -> dict[int, int]:
+def reaching_bits(order: BaseOrder, bit: dict[int, int]) -> dict[int, int]:
     """Map each transaction to the bits of the transactions in `bit` that reach it."""
-    sorted_txns = topological(order)
+    sorted_txns = sort_topologically(order)
     assert sorted_txns is not None, "the caller checked that the base has no cycle"
-    return _reaching(order, sorted_txns, bit)
+    return _propagate_bits(order, sorted_txns, bit)
 
 
-def path(order: Order, source: int, target: int) -> list[int]:
+def find_causal_path(order: BaseOrder, source: int, target: int) -> list[int]:
     """Return a shortest path from `source` to `target` through session order and reads-from, including both ends.
 
     Any distance within a session counts as one step.
@@ -124,10 +124,10 @@ def path(order: Order, source: int, target: int) -> list[int]:
     found = [source]
     while found[-1] != target:
         found.append(successor[found[-1]])
-    return _shortcut(order, found)
+    return _merge_session_steps(order, found)
 
 
-def _shortcut(order: Order, route: list[int]) -> list[int]:
+def _merge_session_steps(order: BaseOrder, route: list[int]) -> list[int]:
     """Merge consecutive steps along one session."""
     kept = [route[0]]
     for at, number in enumerate(route[1:], 1):

@@ -13,26 +13,26 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from splitbrain.checkers.models import implied, model_named, ruled_out, table
-from splitbrain.checkers.transactions.starts import StartsAs
-from splitbrain.checkers.transactions.txns import Txn, read_register_txns, show
+from splitbrain.checkers.models import implied, model_named, ruled_out, load_model_table
+from splitbrain.checkers.transactions.initial_value import InitialValueOption
+from splitbrain.checkers.transactions.txns import Txn, read_register_txns, format_value
 from splitbrain.checkers.weak_isolation.graph import Level
-from splitbrain.checkers.weak_isolation.levels import TYPES, Judgement, judge
-from splitbrain.checkers.weak_isolation.reading import FINDINGS, INITIAL, Unclear
-from splitbrain.checkers.weak_isolation.story import NAMES, broken_levels, tell_cycle, tell_finding, weakest_ruled_out
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, LevelResult, check_levels
+from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, AmbiguousRead
+from splitbrain.checkers.weak_isolation.explanation import LEVEL_NAMES, violated_level_names, explain_cycle, explain_finding, weakest_ruled_out
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.session_columns import session_columns
-from splitbrain.harness.verdict import Anomaly, Valid, Verdict
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.core.verdict import Anomaly, Valid, Verdict
 
-SEVERITY = (*FINDINGS, *(type_ + suffix for type_ in TYPES.values() for suffix in ("", "-process")))
+SEVERITY = (*FINDING_TYPES, *(type_ + suffix for type_ in CYCLE_TYPE_BY_LEVEL.values() for suffix in ("", "-process")))
 
 
-class WeakIsolation(StartsAs):
+class WeakIsolation(InitialValueOption):
     """Checks the weak isolation levels. `consistency` is the promised model; the default is the context's, or causal."""
 
     name: ClassVar[str] = "weak-isolation"
-    options: ClassVar[dict[str, str]] = StartsAs.starting
+    options: ClassVar[dict[str, str]] = InitialValueOption.starting
 
     def __init__(self, consistency: str = "", initial: Any = None) -> None:
         self.initial = initial
@@ -41,19 +41,19 @@ class WeakIsolation(StartsAs):
     @staticmethod
     def decides(expected: str) -> bool:
         """Return whether the promised model is one of the three levels, or weaker."""
-        return decided(model_named(expected))
+        return is_decidable(model_named(expected))
 
     @staticmethod
     def warm(history: History) -> None:
         """Compile missing code, outside the check's budget."""
-        if session_columns(history) is not None:
-            from splitbrain.harness.compiled.kernels import announce
+        if get_session_columns(history) is not None:
+            from splitbrain.harness.compiled.kernels import announce_compilation
 
             try:
-                from splitbrain.checkers.weak_isolation.edge_kernels import shortest_way
+                from splitbrain.checkers.weak_isolation.edge_kernels import search_shortest_path
             except RuntimeError:  # no writable folder for compiled code
                 return
-            if announce(shortest_way, "judging a large history of sessions"):
+            if announce_compilation(search_shortest_path, "judging a large history of sessions"):
                 WeakIsolation.compile_kernels(None)
 
     @staticmethod
@@ -70,38 +70,38 @@ class WeakIsolation(StartsAs):
         """
         expected = self.consistency or model_named(context.expected or "causal")
         first = bool(history.header.get("first_txn"))
-        judgement = _judge_large(history, first, _wanted(expected), self.initial)
-        judgement = judgement or judge(self.replace_initial(read_register_txns(history)), sessions=True, first=first)
-        return self.add_initial_note(compose(judgement, expected, history.by_sessions))
+        judgement = _check_large(history, first, _required_level(expected), self.initial)
+        judgement = judgement or check_levels(self.replace_initial(read_register_txns(history)), sessions=True, first=first)
+        return self.add_initial_note(build_level_verdict(judgement, expected, history.by_sessions))
 
 
-def _wanted(expected: str) -> Level:
+def _required_level(expected: str) -> Level:
     """Return the weakest level that decides this model."""
-    return next((level for level, name in NAMES.items() if expected in implied([model_named(name)])), Level.CAUSAL)
+    return next((level for level, name in LEVEL_NAMES.items() if expected in implied([model_named(name)])), Level.CAUSAL)
 
 
-def _judge_large(history: History, first: bool, wanted: Level, initial: Any) -> Judgement | None:
+def _check_large(history: History, first: bool, wanted: Level, initial: Any) -> LevelResult | None:
     """Return the result of the fast path, or None if the history is small or too unusual for it."""
-    columns = session_columns(history)
+    columns = get_session_columns(history)
     if columns is not None and initial is not None:
         columns = columns.with_initial_value(initial)
     if columns is None:
         return None
-    from splitbrain.checkers.weak_isolation.fast import judge_columns
+    from splitbrain.checkers.weak_isolation.fast import check_session_columns
 
-    return judge_columns(columns, first, wanted)
+    return check_session_columns(columns, first, wanted)
 
 
-def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
+def build_level_verdict(judgement: LevelResult, expected: str, by_sessions: bool) -> Verdict:
     """Return the verdict for the promised model."""
     if not judgement.seen:
         reason = "no transaction that read anything succeeded, so nothing was observed"
         return Verdict("unknown", reason=reason, facts=judgement.figures)
     counts = judgement.counts + Counter({cycles.type: cycles.found for cycles in judgement.cycles})
     # In a history of sessions the levels include session order; in others these names mean models without sessions.
-    violated_names = broken_levels(judgement.violated_level) if by_sessions and judgement.violated_level is not None else []
+    violated_names = violated_level_names(judgement.violated_level) if by_sessions and judgement.violated_level is not None else []
     violated = {model_named(name) for name in violated_names} | ruled_out(counts)
-    checked = [name for level, name in reversed(NAMES.items()) if level <= judgement.upto]
+    checked = [name for level, name in reversed(LEVEL_NAMES.items()) if level <= judgement.upto]
     holding = [name for name in checked if model_named(name) not in violated][:1]
     valid: Valid = True
     reason = f"{expected} allows what was found: {', '.join(sorted(counts, key=SEVERITY.index))}" if counts else ""
@@ -110,13 +110,13 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
     if expected in violated:  # by name only: a level with sessions implies nothing about other models
         valid, reason = False, ""
     elif judgement.unclear is not None:
-        valid, reason, holding = "unknown", _unclear(*judgement.unclear), []
-    elif not decided(expected):
+        valid, reason, holding = "unknown", _format_ambiguous_read(*judgement.unclear), []
+    elif not is_decidable(expected):
         valid, reason = "unknown", f"read-committed, read-atomic and causal do not decide {expected}"
     return Verdict(
         valid,
         reason=reason,
-        anomalies=_told(judgement, by_sessions),
+        anomalies=_explain_anomalies(judgement, by_sessions),
         counts={type_: counts[type_] for type_ in SEVERITY if counts[type_]},
         not_models=weakest_ruled_out(violated, by_sessions),
         holds=holding,
@@ -124,21 +124,21 @@ def compose(judgement: Judgement, expected: str, by_sessions: bool) -> Verdict:
     )
 
 
-def decided(expected: str) -> bool:
+def is_decidable(expected: str) -> bool:
     """Return whether a model is one of the three levels, or weaker."""
-    return expected in table().implies["causal-cerone"]
+    return expected in load_model_table().implies["causal-cerone"]
 
 
-def _told(judgement: Judgement, by_sessions: bool) -> list[Anomaly]:
-    anomalies = [tell_finding(finding, order, by_sessions) for finding, order in judgement.shown]
+def _explain_anomalies(judgement: LevelResult, by_sessions: bool) -> list[Anomaly]:
+    anomalies = [explain_finding(finding, order, by_sessions) for finding, order in judgement.shown]
     anomalies += [
-        tell_cycle(cycles.type, cycles.level, steps, order, by_sessions) for cycles in judgement.cycles for order, steps in cycles.cycles
+        explain_cycle(cycles.type, cycles.level, steps, order, by_sessions) for cycles in judgement.cycles for order, steps in cycles.cycles
     ]
     return sorted(anomalies, key=lambda anomaly: SEVERITY.index(anomaly.type))
 
 
-def _unclear(one: Unclear, txns: Sequence[Txn]) -> str:
+def _format_ambiguous_read(one: AmbiguousRead, txns: Sequence[Txn]) -> str:
     mop = txns[one.reader].mops[one.at]
-    value = "null" if mop.value is None else show(mop.value)
+    value = "null" if mop.value is None else format_value(mop.value)
     writers = ["the initial state" if number == INITIAL else f"#{txns[number].call}" for number in one.writers]
-    return f"#{txns[one.reader].call} read {value} in {show(mop.key)}, which has several possible writers ({', '.join(writers)})"
+    return f"#{txns[one.reader].call} read {value} in {format_value(mop.key)}, which has several possible writers ({', '.join(writers)})"

@@ -14,14 +14,14 @@ from itertools import combinations
 from splitbrain.checkers.transactions.components import cyclic_components
 from splitbrain.checkers.weak_isolation.causes import reaching_bits
 from splitbrain.checkers.weak_isolation.graph import Level
-from splitbrain.checkers.weak_isolation.order import FIRST, FORCED, SESSION, WR, Edges, Order, Why
-from splitbrain.checkers.weak_isolation.reading import INITIAL
+from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, SESSION, WR, Edges, BaseOrder, EdgeReason
+from splitbrain.checkers.weak_isolation.reads_from import INITIAL
 
-WHOLE, STARTS = 200, 16
-Step = tuple[int, int, Why]
+MAX_EXHAUSTIVE_SIZE, MAX_STARTS = 200, 16
+Step = tuple[int, int, EdgeReason]
 
 
-def parts(edges: Edges, count: int) -> list[list[int]]:
+def find_cyclic_parts(edges: Edges, count: int) -> list[list[int]]:
     """Return the cyclic components, smallest first, each sorted. The initial state appears as INITIAL."""
     # Shift by one so that INITIAL (-1) becomes vertex 0.
     following: list[list[int]] = [[] for _ in range(count + 1)]
@@ -31,12 +31,12 @@ def parts(edges: Edges, count: int) -> list[list[int]]:
     return sorted(found, key=lambda part: (len(part), part))
 
 
-def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> list[Step]:
+def find_shortest_cycle(order: BaseOrder, level: Level, part: Sequence[int], few: Edges) -> list[Step]:
     """Return a cycle with the fewest steps in the component `part`, preferring the earliest start. `few` is the minimal edge set."""
     members = set(part)
     edges: Edges = {}
-    if len(part) <= WHOLE:
-        for source, target, why in _all(order, level, part):
+    if len(part) <= MAX_EXHAUSTIVE_SIZE:
+        for source, target, why in _all_edges(order, level, part):
             if source != target:
                 edges.setdefault((source, target), why)
     else:
@@ -45,8 +45,8 @@ def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> lis
     for source, target in edges:
         following[source].append(target)
     best: list[int] = []
-    for start in part if len(part) <= WHOLE else part[:STARTS]:
-        route = _around(start, following, len(best) - 1 if best else len(part))
+    for start in part if len(part) <= MAX_EXHAUSTIVE_SIZE else part[:MAX_STARTS]:
+        route = _cycle_through(start, following, len(best) - 1 if best else len(part))
         if route:
             best = route
         if len(best) == 2:
@@ -55,7 +55,7 @@ def shortest(order: Order, level: Level, part: Sequence[int], few: Edges) -> lis
     return [(source, target, edges[source, target]) for source, target in zip(best, [*best[1:], best[0]], strict=True)]
 
 
-def _around(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
+def _cycle_through(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
     """Return the vertices of a shortest cycle through `start` with at most `longest` steps, or an empty list."""
     parent: dict[int, int] = {}
     waiting, steps = [start], 0
@@ -76,49 +76,49 @@ def _around(start: int, following: dict[int, list[int]], longest: int) -> list[i
     return []
 
 
-def _all(order: Order, level: Level, part: Sequence[int]) -> Iterator[Step]:
+def _all_edges(order: BaseOrder, level: Level, part: Sequence[int]) -> Iterator[Step]:
     """Yield every edge within a component: reads-from first, then session order, then those that the axiom forces."""
     members = set(part)
     reads = order.reading.reads
     for number in part:
         for read in reads[number] if number != INITIAL else ():
             if read.writer in members:
-                yield read.writer, number, Why(WR, number, read.at)
+                yield read.writer, number, EdgeReason(WR, number, read.at)
     for source in part:
         for target in part:
             if source != target and order.precedes(source, target):
-                yield source, target, Why(FIRST if source in (INITIAL, order.first) else SESSION)
+                yield source, target, EdgeReason(FIRST if source in (INITIAL, order.first) else SESSION)
     if level == Level.READ_COMMITTED:
-        yield from _read_committed(order, members)
+        yield from _read_committed_edges(order, members)
     elif level == Level.READ_ATOMIC:
-        yield from _read_atomic(order, members)
+        yield from _read_atomic_edges(order, members)
     elif level == Level.CAUSAL:
-        yield from _causal(order, part)
+        yield from _causal_edges(order, part)
 
 
-def _read_committed(order: Order, members: set[int]) -> Iterator[Step]:
+def _read_committed_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
     for txn in order.members:
         for earlier, later in combinations(order.reading.reads[txn.number], 2):
             if earlier.writer in members and later.writer in members and order.writes(earlier.writer, later.key):
-                yield earlier.writer, later.writer, Why(FORCED, txn.number, later.at, earlier.at)
+                yield earlier.writer, later.writer, EdgeReason(FORCED, txn.number, later.at, earlier.at)
 
 
-def _read_atomic(order: Order, members: set[int]) -> Iterator[Step]:
-    writers = _writers(order, sorted(members))
+def _read_atomic_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
+    writers = _writers_by_key(order, sorted(members))
     for txn in order.members:
         reads = order.reading.reads[txn.number]
         for read in reads:
             if read.writer in members:
                 for other in reads:
                     if other.writer in members and order.writes(other.writer, read.key):
-                        yield other.writer, read.writer, Why(FORCED, txn.number, read.at, other.at)
+                        yield other.writer, read.writer, EdgeReason(FORCED, txn.number, read.at, other.at)
                 for writer in writers.get(read.key, ()):
                     if order.precedes(writer, txn.number):
-                        yield writer, read.writer, Why(FORCED, txn.number, read.at)
+                        yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at)
 
 
-def _causal(order: Order, part: Sequence[int]) -> Iterator[Step]:
-    writers = _writers(order, part)
+def _causal_edges(order: BaseOrder, part: Sequence[int]) -> Iterator[Step]:
+    writers = _writers_by_key(order, part)
     bit = {number: at for at, number in enumerate(number for number in part if number != INITIAL)}
     reaching = reaching_bits(order, bit)
     members = set(part)
@@ -127,10 +127,10 @@ def _causal(order: Order, part: Sequence[int]) -> Iterator[Step]:
             if read.writer in members:
                 for writer in writers.get(read.key, ()):
                     if reaching[txn.number] >> bit[writer] & 1 or order.precedes(writer, txn.number):
-                        yield writer, read.writer, Why(FORCED, txn.number, read.at)
+                        yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at)
 
 
-def _writers(order: Order, part: Sequence[int]) -> dict[Hashable, list[int]]:
+def _writers_by_key(order: BaseOrder, part: Sequence[int]) -> dict[Hashable, list[int]]:
     writers: dict[Hashable, list[int]] = {}
     for number in part:
         for key in order.reading.last[number] if number != INITIAL else ():

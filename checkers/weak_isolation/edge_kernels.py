@@ -24,7 +24,7 @@ from splitbrain.harness.compiled.kernels import njit
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def writes(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
+def writes_key(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
     """Return whether transaction t writes key k, by binary search."""
     low, high = w_start[t], w_start[t + 1]
     while low < high:
@@ -37,7 +37,7 @@ def writes(w_start, w_key, t, k):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def _room(edges, count):  # type: ignore[no-untyped-def]
+def _ensure_capacity(edges, count):  # type: ignore[no-untyped-def]
     """Return the edge array, doubled in size if it is full."""
     if count < len(edges):
         return edges
@@ -49,7 +49,7 @@ def _room(edges, count):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _note(edges, count, before, after, read, premise):  # type: ignore[no-untyped-def]
+def _record_edge(edges, count, before, after, read, premise):  # type: ignore[no-untyped-def]
     """Store an edge if there is room, and return the number of edges, stored or not."""
     if count < len(edges):
         edges[count, 0], edges[count, 1], edges[count, 2], edges[count, 3] = before, after, read, premise
@@ -57,7 +57,7 @@ def _note(edges, count, before, after, read, premise):  # type: ignore[no-untype
 
 
 @njit(cache=True, nogil=True)
-def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, edges):  # type: ignore[no-untyped-def]
+def read_committed_edges(low, high, r_start, r_key, r_writer, w_start, w_key, keys, edges):  # type: ignore[no-untyped-def]
     """Store the edges that read committed forces for the reads of transactions `low` to `high` - 1.
 
     Return their number. If it exceeds len(edges), call again with a larger array.
@@ -80,7 +80,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
             seen = read_by[k] == t
             # Successive reads of one key must not go back in the commit order.
             if writer >= 0 and seen and r_writer[following[k]] != writer:
-                count = _note(edges, count, writer, r_writer[following[k]], following[k], r)
+                count = _record_edge(edges, count, writer, r_writer[following[k]], following[k], r)
             # Once a writer has been seen, it precedes the writer of the next read of each key that it wrote. Iterating over
             # the smaller of the two key sets gives the O(n^1.5) bound.
             if found and writer >= 0 and first[writer] == r:
@@ -88,12 +88,12 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
                     for w in range(w_start[writer], w_start[writer + 1]):
                         x = w_key[w]
                         if read_by[x] == t and r_writer[following[x]] != writer:
-                            count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
+                            count = _record_edge(edges, count, writer, r_writer[following[x]], following[x], r)
                 else:
                     for j in range(found):
                         x = distinct[j]
-                        if r_writer[following[x]] != writer and writes(w_start, w_key, writer, x):
-                            count = _note(edges, count, writer, r_writer[following[x]], following[x], r)
+                        if r_writer[following[x]] != writer and writes_key(w_start, w_key, writer, x):
+                            count = _record_edge(edges, count, writer, r_writer[following[x]], following[x], r)
             if not seen:
                 read_by[k] = t
                 distinct[found] = k
@@ -103,7 +103,7 @@ def read_committed(low, high, r_start, r_key, r_writer, w_start, w_key, keys, ed
 
 
 @njit(cache=True, nogil=True)
-def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions):  # type: ignore[no-untyped-def]
+def read_atomic_edges(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions):  # type: ignore[no-untyped-def]
     """Return the edges that read atomic forces. The premise is -1 if it is session order.
 
     If a key was read from several writers, edges lead both ways between the first and each other one, which is always a cycle.
@@ -123,7 +123,7 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
             k, writer = r_key[r], r_writer[r]
             # The session's latest writer of the key precedes the writer that was read.
             if sessions and owner[k] == chain[t] and newest[k] != writer:
-                edges = _room(edges, count)
+                edges = _ensure_capacity(edges, count)
                 edges[count] = newest[k], writer, r, -1
                 count += 1
             if read_by[k] != t:
@@ -133,7 +133,7 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
             elif r_writer[at[k]] != writer:
                 for one, other in ((r, at[k]), (at[k], r)):
                     if r_writer[one] >= 0:
-                        edges = _room(edges, count)
+                        edges = _ensure_capacity(edges, count)
                         edges[count] = r_writer[one], r_writer[other], other, one
                         count += 1
         # Each transaction that was read precedes the writers that were read for its other keys.
@@ -146,8 +146,8 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
                 by_writes = w_start[writer + 1] - w_start[writer] <= found
                 for j in range(w_start[writer + 1] - w_start[writer] if by_writes else found):
                     x = w_key[w_start[writer] + j] if by_writes else distinct[j]
-                    if read_by[x] == t and r_writer[at[x]] != writer and (by_writes or writes(w_start, w_key, writer, x)):
-                        edges = _room(edges, count)
+                    if read_by[x] == t and r_writer[at[x]] != writer and (by_writes or writes_key(w_start, w_key, writer, x)):
+                        edges = _ensure_capacity(edges, count)
                         edges[count] = writer, r_writer[at[x]], at[x], r
                         count += 1
         for w in range(w_start[t], w_start[t + 1]):
@@ -156,7 +156,7 @@ def read_atomic(chain, r_start, r_key, r_writer, w_start, w_key, keys, sessions)
 
 
 @njit(cache=True, nogil=True)
-def base(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped-def]
+def fill_base_edges(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped-def]
     """Write the reads-from edges and then the session edges to `source` and `target`, and return their number."""
     count = 0
     for r in range(len(r_op)):
@@ -170,7 +170,7 @@ def base(r_op, r_writer, of, before, source, target):  # type: ignore[no-untyped
 
 
 @njit(cache=True, nogil=True)
-def adjacency(n, source, target):  # type: ignore[no-untyped-def]
+def build_adjacency(n, source, target):  # type: ignore[no-untyped-def]
     """Return (offsets, targets): the successors of vertex v are targets[offsets[v] : offsets[v + 1]]."""
     # A counting sort. Counting at v + 2 and filling at v + 1 leaves the final offsets in place.
     head = np.zeros(n + 2, np.int64)
@@ -186,12 +186,12 @@ def adjacency(n, source, target):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def sort(n, source, target, line):  # type: ignore[no-untyped-def]
+def fill_topological_order(n, source, target, line):  # type: ignore[no-untyped-def]
     """Write a topological order of the n vertices to `line` and return its length, which is less than n if there is a cycle."""
     waiting = np.zeros(n, np.int32)
     for e in range(len(source)):
         waiting[target[e]] += 1
-    head, targets = adjacency(n, source, target)
+    head, targets = build_adjacency(n, source, target)
     done = count = 0
     for v in range(n):
         if waiting[v] == 0:
@@ -209,7 +209,7 @@ def sort(n, source, target, line):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignore[no-untyped-def]
+def fill_vector_clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignore[no-untyped-def]
     """Compute vector clocks: clock[t, s] is how many transactions of session s reach t. They always form a prefix of the session."""
     for t in line:
         row = clock[t]
@@ -228,7 +228,7 @@ def clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignor
 
 
 @njit(cache=True, nogil=True)
-def writers_of(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-untyped-def]
+def fill_key_writers(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-untyped-def]
     """Fill `k_start` and `k_writer` with the writers of each key, ascending."""
     for w in range(len(w_key)):
         k_start[w_key[w] + 2] += 1
@@ -241,7 +241,7 @@ def writers_of(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-unty
 
 
 @njit(cache=True, nogil=True)
-def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_writer, clock):  # type: ignore[no-untyped-def]
+def causal_edges_by_clocks(chain, place, session_end, r_start, r_key, r_writer, k_start, k_writer, clock):  # type: ignore[no-untyped-def]
     """Return the edges that causal consistency forces, except those that the base order implies, using vector clocks.
 
     session_end[s] is the number after the last transaction of session s.
@@ -274,7 +274,7 @@ def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_write
                     cause = k_writer[low - 1]
                     # The edge is redundant if the cause already reaches the writer.
                     if cause != writer and (writer < 0 or clock[writer, s] <= place[cause]):
-                        edges = _room(edges, count)
+                        edges = _ensure_capacity(edges, count)
                         edges[count] = cause, writer, r, -1
                         count += 1
                 at = after
@@ -282,7 +282,7 @@ def causal(chain, place, session_end, r_start, r_key, r_writer, k_start, k_write
 
 
 @njit(cache=True, nogil=True)
-def batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # type: ignore[no-untyped-def]
+def assign_batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # type: ignore[no-untyped-def]
     """Group the keys into batches that have about `width` writers and are used at the same time. Return the number of batches.
 
     Fill `batch` with each key's batch, or -1 if the key does not matter. Fill `spans` with each batch's first rank, last rank and number of
@@ -311,7 +311,7 @@ def batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # ty
 
 
 @njit(cache=True, nogil=True)
-def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, here, low, high, words, edges, count):  # type: ignore[no-untyped-def]
+def _add_batch_edges(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, here, low, high, words, edges, count):  # type: ignore[no-untyped-def]
     """Add the edges of batch `here`, by computing which of its writers reach each transaction of rank `low` to `high`."""
     reach = np.zeros((high - low + 1, words), np.uint64)  # per rank - low: the bits of the writers that reach it
     bit = np.full(high - low + 1, -1, np.int64)  # per rank - low: its bit if it is a writer; `writer_at` is the inverse
@@ -352,19 +352,19 @@ def _pass(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key
                         high_bit -= 1
                     remaining[j] &= ~(one << np.uint64(high_bit))
                     cause = writer_at[64 * j + high_bit]
-                    if cause == writer or not writes(w_start, w_key, cause, k):
+                    if cause == writer or not writes_key(w_start, w_key, cause, k):
                         continue
                     source = rank[cause] - low
                     for i in range(j + 1):
                         remaining[i] &= ~reach[source, i]
-                    edges = _room(edges, count)
+                    edges = _ensure_capacity(edges, count)
                     edges[count] = cause, writer, r, -1
                     count += 1
     return edges, count
 
 
 @njit(cache=True, nogil=True)
-def causal_by_passes(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, spans):  # type: ignore[no-untyped-def]
+def causal_edges_by_bitsets(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, spans):  # type: ignore[no-untyped-def]
     """Return the edges that causal consistency forces, using bit sets instead of vector clocks.
 
     Only the latest writers that reach each reader get an edge. With `sessions`, paths may use session order.
@@ -372,14 +372,14 @@ def causal_by_passes(line, rank, before, sessions, r_start, r_key, r_writer, w_s
     edges, count = np.empty((1 << 12, 4), np.int32), 0
     for here in range(len(spans)):
         low, high, words = spans[here, 0], spans[here, 1], (spans[here, 2] + 63) >> 6
-        edges, count = _pass(
+        edges, count = _add_batch_edges(
             line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, here, low, high, words, edges, count
         )
     return edges[:count]
 
 
 @njit(cache=True, nogil=True)
-def shortest_way(source, goal, head, beside, inside, jumps, chain, session_end, lowest, came, waiting):  # type: ignore[no-untyped-def]
+def search_shortest_path(source, goal, head, beside, inside, jumps, chain, session_end, lowest, came, waiting):  # type: ignore[no-untyped-def]
     """Search breadth first from `source` to `goal` over the vertices marked `inside`.
 
     `came` must be all -1, and receives each vertex's predecessor. With `jumps`, any distance within a session is one step. lowest[s] starts

@@ -13,35 +13,35 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.transactions.whole_graph import strong
-from splitbrain.checkers.weak_isolation.cycle import STARTS, parts, shortest
-from splitbrain.checkers.weak_isolation.graph import Level, demanded
-from splitbrain.checkers.weak_isolation.levels import SHOWN, TYPES, Cycles, Judgement
-from splitbrain.checkers.weak_isolation.order import Order
-from splitbrain.checkers.weak_isolation.reading import INITIAL, Reading
-from splitbrain.checkers.weak_isolation.resolved import Resolved
-from splitbrain.harness.compiled.threads import both, in_parts
+from splitbrain.checkers.transactions.array_graph import label_components
+from splitbrain.checkers.weak_isolation.cycle import MAX_STARTS, find_cyclic_parts, find_shortest_cycle
+from splitbrain.checkers.weak_isolation.graph import Level, required_edges
+from splitbrain.checkers.weak_isolation.levels import MAX_SHOWN, CYCLE_TYPE_BY_LEVEL, Cycles, LevelResult
+from splitbrain.checkers.weak_isolation.base_order import BaseOrder
+from splitbrain.checkers.weak_isolation.reads_from import INITIAL, ReadsFrom
+from splitbrain.checkers.weak_isolation.array_reads_from import ArrayReadsFrom
+from splitbrain.harness.compiled.parallel import run_both, run_in_parts
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.session_columns import SessionColumns, read_awdit, read_cobra, read_plume, session_columns
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, read_awdit, read_cobra, read_plume, get_session_columns
 
 if TYPE_CHECKING:
     import numpy as np
     from numpy.typing import NDArray
 
     Ints = NDArray[np.int64]
-    Small = NDArray[np.int32]
+    Int32s = NDArray[np.int32]
     Flags = NDArray[np.bool_]
-    Steps = tuple[Ints, Small]
+    Adjacency = tuple[Ints, Int32s]
 
-CLOCKS = 400_000_000  # transactions times sessions (1.6 GB)
-MANY = 200_000  # up to this size, causal consistency is cheap enough to check even if not asked for
-MOST = 1 << 31  # transaction and micro-op numbers must fit in 32 bits
-WORK = 3_000_000_000  # 64-bit words, summed over all passes
-WIDTH = 512
-PASS = 100_000_000  # 0.8 GB
+MAX_CLOCK_ENTRIES = 400_000_000  # transactions times sessions (1.6 GB)
+MAX_TXNS_FOR_ALL_LEVELS = 200_000  # up to this size, causal consistency is cheap enough to check even if not asked for
+MAX_INDEX = 1 << 31  # transaction and micro-op numbers must fit in 32 bits
+MAX_BITSET_WORDS = 3_000_000_000  # 64-bit words, summed over all passes
+WRITERS_PER_PASS = 512
+MAX_WORDS_PER_PASS = 100_000_000  # 0.8 GB
 
 
-class _Paths(NamedTuple):
+class _Sessions(NamedTuple):
     """Session order as arrays.
 
     chain        per transaction: its session, numbered from 0
@@ -56,7 +56,7 @@ class _Paths(NamedTuple):
     session_end: Ints
 
 
-def judge_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CAUSAL) -> Judgement | None:
+def check_session_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CAUSAL) -> LevelResult | None:
     """Check a history up to causal consistency. Return None if the plain rules must check it instead.
 
     If only a weaker level is wanted, a very large history is checked only up to that level, and one whose causes cost too much only up to
@@ -67,16 +67,16 @@ def judge_columns(columns: SessionColumns, first: bool, wanted: Level = Level.CA
         from splitbrain.checkers.weak_isolation import edge_kernels, kernels  # noqa: F401
     except RuntimeError:  # no writable folder for compiled code
         return None
-    if max(len(columns.key), len(columns.ok)) >= MOST:
+    if max(len(columns.key), len(columns.ok)) >= MAX_INDEX:
         return None
     analysis = _Analysis(columns, first, wanted)
     try:
-        return analysis.check_levels(Level.CAUSAL if analysis.n <= MANY else wanted)
-    except _TooMuch:
+        return analysis.check_levels(Level.CAUSAL if analysis.n <= MAX_TXNS_FOR_ALL_LEVELS else wanted)
+    except _TooExpensiveError:
         return analysis.check_levels(Level.READ_ATOMIC) if wanted < Level.CAUSAL else None
 
 
-class _TooMuch(Exception):
+class _TooExpensiveError(Exception):
     """Raised when finding the causes with session order would take too much work."""
 
 
@@ -87,8 +87,8 @@ def compile_all() -> None:
     log = b"S" + bytes(8) + b"W" + bytes(24) + b"C" + bytes(8)
     others = (read_awdit(b"w 1 1\n", lambda: History([])), read_cobra([(0, log)], lambda: History([])))
     assert history is not None and None not in others, "the compiled readers know their formats"
-    columns = session_columns(history)
-    judgement = None if columns is None else judge_columns(columns, first=False)
+    columns = get_session_columns(history)
+    judgement = None if columns is None else check_session_columns(columns, first=False)
     assert judgement is not None and judgement.violated_level == Level.CAUSAL, "it reads a value that one of its causes overwrote"
 
 
@@ -97,12 +97,12 @@ class _Analysis:
 
     def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
-        self.resolved, self.session_order = both(lambda: Resolved(columns), self._build_sessions, self.n)
-        self.violated: dict[tuple[Level, bool], Small | None] = {}
+        self.resolved, self.session_order = run_both(lambda: ArrayReadsFrom(columns), self._build_sessions, self.n)
+        self.violated: dict[tuple[Level, bool], Int32s | None] = {}
         self.reads, self.of = self.resolved.reads, self.resolved.of
         self.first = 0 if first and columns.ok[0] else INITIAL
 
-    def _build_sessions(self) -> _Paths:
+    def _build_sessions(self) -> _Sessions:
         import numpy as np
 
         ok = self.columns.ok
@@ -115,15 +115,15 @@ class _Analysis:
         newest = np.maximum.accumulate(np.where(ok, np.arange(self.n), -1))
         before = np.r_[np.int64(-1), newest[:-1]]
         before[(before < starts[chain]) | ~ok] = -1
-        return _Paths(chain, place, before, np.r_[starts[1:], self.n].astype(np.int64))
+        return _Sessions(chain, place, before, np.r_[starts[1:], self.n].astype(np.int64))
 
-    def check_levels(self, upto: Level) -> Judgement:
+    def check_levels(self, upto: Level) -> LevelResult:
         """Return the violated levels, each with a few of the transactions that show it."""
         shown, counts, unclear = self.resolved.report_odd_reads()
         seen = int((~self.columns.write & self.columns.ok[self.of]).sum())
         outcomes = {"ok": int(self.columns.ok.sum()), "fail": int((~self.columns.ok).sum()), "info": 0}
         figures: dict[str, Any] = {"txns": self.n, **outcomes, "sessions": len(self.session_order.session_end)}
-        return Judgement(figures, seen, counts, shown, unclear, self._find_cycles(upto), upto)
+        return LevelResult(figures, seen, counts, shown, unclear, self._find_cycles(upto), upto)
 
     def _find_cycles(self, upto: Level) -> list[Cycles]:
         if upto < Level.CAUSAL:  # these edges need no order of the base
@@ -149,19 +149,19 @@ class _Analysis:
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         line = np.empty(self.n, np.int64)
-        return line if kernels.sort(self.n, *self._base_edges(sessions), line) == self.n else None
+        return line if kernels.fill_topological_order(self.n, *self._base_edges(sessions), line) == self.n else None
 
-    def _base_edges(self, sessions: bool) -> tuple[Small, Small]:
+    def _base_edges(self, sessions: bool) -> tuple[Int32s, Int32s]:
         """Return the sources and targets of the reads-from edges and, with `sessions`, the session edges."""
         import numpy as np
 
-        from splitbrain.checkers.weak_isolation.edge_kernels import base
+        from splitbrain.checkers.weak_isolation.edge_kernels import fill_base_edges
 
         source, target = (np.empty(len(self.reads.writer) + self.n + 1, np.int32) for _ in range(2))
-        count = base(self.reads.op, self.reads.writer, self.of, self.session_order.before[: self.n * sessions], source, target)
+        count = fill_base_edges(self.reads.op, self.reads.writer, self.of, self.session_order.before[: self.n * sessions], source, target)
         return source[:count], target[:count]
 
-    def _forced_edges(self, level: Level, sessions: bool) -> Small:
+    def _forced_edges(self, level: Level, sessions: bool) -> Int32s:
         """Return the edges that the level's axiom forces, as rows of (before, after, read, premise read or -1)."""
         import numpy as np
 
@@ -173,25 +173,25 @@ class _Analysis:
         if level == Level.DEPENDENCY:
             return np.empty((0, 4), np.int32)
         if level == Level.READ_COMMITTED:
-            return np.concatenate(in_parts(self._read_committed, self.n))
+            return np.concatenate(run_in_parts(self._read_committed, self.n))
         if level == Level.CAUSAL:
             return np.concatenate([self._causal(sessions), self._missed_first_edges()])
-        return np.concatenate([kernels.read_atomic(session_order.chain, *by_read, *by_write, sessions), self._missed_first_edges()])
+        return np.concatenate([kernels.read_atomic_edges(session_order.chain, *by_read, *by_write, sessions), self._missed_first_edges()])
 
-    def _read_committed(self, low: int, high: int) -> Small:
+    def _read_committed(self, low: int, high: int) -> Int32s:
         """Return the edges that read committed forces for the reads of these transactions."""
         import numpy as np
 
-        from splitbrain.checkers.weak_isolation.edge_kernels import read_committed
+        from splitbrain.checkers.weak_isolation.edge_kernels import read_committed_edges
 
         reads, count = self.reads, high - low
         while True:
             edges = np.empty((count, 4), np.int32)
-            count = read_committed(low, high, reads.start, reads.key, reads.writer, reads.w_start, reads.w_key, reads.keys, edges)
+            count = read_committed_edges(low, high, reads.start, reads.key, reads.writer, reads.w_start, reads.w_key, reads.keys, edges)
             if count <= len(edges):
                 return edges[:count]
 
-    def _causal(self, sessions: bool) -> Small:
+    def _causal(self, sessions: bool) -> Int32s:
         """Return the edges that causal consistency forces. The base must be acyclic."""
         import numpy as np
 
@@ -199,25 +199,25 @@ class _Analysis:
 
         reads, session_order = self.reads, self.session_order
         k_start, k_writer = np.zeros(reads.keys + 2, np.int64), np.empty(len(reads.w_key), np.int64)
-        kernels.writers_of(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
+        kernels.fill_key_writers(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
         by_read = (reads.start, reads.key, reads.writer)
-        if sessions and self.n * len(session_order.session_end) <= CLOCKS:
+        if sessions and self.n * len(session_order.session_end) <= MAX_CLOCK_ENTRIES:
             clock = np.zeros((self.n, len(session_order.session_end)), np.int32)
-            kernels.clocks(self.line, session_order.chain, session_order.place, session_order.before, reads.start, reads.writer, clock)
+            kernels.fill_vector_clocks(self.line, session_order.chain, session_order.place, session_order.before, reads.start, reads.writer, clock)
             return np.asarray(
-                kernels.causal(session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock)
+                kernels.causal_edges_by_clocks(session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock)
             )
         if sessions and self.wanted < Level.CAUSAL:
-            raise _TooMuch
+            raise _TooExpensiveError
         rank, batch, spans = self._rank(), np.empty(reads.keys, np.int64), np.empty((reads.keys, 3), np.int64)
-        spans = spans[: kernels.batches(rank, *by_read[:2], k_start, k_writer, WIDTH, batch, spans)]
+        spans = spans[: kernels.assign_batches(rank, *by_read[:2], k_start, k_writer, WRITERS_PER_PASS, batch, spans)]
         words = (spans[:, 1] - spans[:, 0] + 1) * ((spans[:, 2] + 63) // 64)
-        if words.sum() > WORK or words.max(initial=0) > PASS:
+        if words.sum() > MAX_BITSET_WORDS or words.max(initial=0) > MAX_WORDS_PER_PASS:
             if sessions:
-                raise _TooMuch
+                raise _TooExpensiveError
             return np.empty((0, 4), np.int32)
         by_write = (reads.w_start, reads.w_key)
-        return np.asarray(kernels.causal_by_passes(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans))
+        return np.asarray(kernels.causal_edges_by_bitsets(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans))
 
     def _rank(self) -> Ints:
         import numpy as np
@@ -226,7 +226,7 @@ class _Analysis:
         rank[self.line] = np.arange(self.n)
         return rank
 
-    def _missed_first_edges(self) -> Small:
+    def _missed_first_edges(self) -> Int32s:
         """Return the edges for reads of the initial state in keys that the first transaction wrote."""
         import numpy as np
 
@@ -239,7 +239,7 @@ class _Analysis:
         edges[:, 0], edges[:, 2] = self.first, missed
         return edges
 
-    def _graph(self, edges: Small, sessions: bool) -> tuple[Small, Small]:
+    def _graph(self, edges: Int32s, sessions: bool) -> tuple[Int32s, Int32s]:
         """Return the base and these edges as (sources, targets), with the initial state as vertex n.
 
         The initial state and the first transaction get edges to all others only if some edge leads into them.
@@ -253,13 +253,13 @@ class _Analysis:
         roots = [np.full(len(all_), root) for root, all_ in zip(entered_roots, followers, strict=True)]
         return np.concatenate([source, edges[:, 0], *roots], dtype=np.int32), np.concatenate([target, after, *followers], dtype=np.int32)
 
-    def _has_cycle(self, edges: Small, sessions: bool) -> bool:
+    def _has_cycle(self, edges: Int32s, sessions: bool) -> bool:
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         source, target = self._graph(edges, sessions)
-        return bool(kernels.sort(self.n + 1, source, target, np.empty(self.n + 1, np.int64)) <= self.n)
+        return bool(kernels.fill_topological_order(self.n + 1, source, target, np.empty(self.n + 1, np.int64)) <= self.n)
 
     def _find_weakest_violation(self, levels: Iterable[Level], sessions: bool) -> Cycles | None:
         for level in levels:
@@ -271,7 +271,7 @@ class _Analysis:
                 return self._select_cycles(level, edges, sessions)
         return None
 
-    def _violating_edges(self, level: Level, sessions: bool) -> Small | None:
+    def _violating_edges(self, level: Level, sessions: bool) -> Int32s | None:
         """Return the level's edges if they form a cycle with the base, else None.
 
         Without session order there can be a cycle only if there is one with it.
@@ -284,22 +284,22 @@ class _Analysis:
             self.violated[level, sessions] = edges if self._has_cycle(edges, sessions) else None
         return self.violated[level, sessions]
 
-    def _select_cycles(self, level: Level, edges: Small, sessions: bool) -> Cycles:
+    def _select_cycles(self, level: Level, edges: Int32s, sessions: bool) -> Cycles:
         """Count the cyclic components, and explain one cycle in each of the smallest few by the plain rules."""
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         source, target = self._graph(edges, sessions)
-        label, steps = both(lambda: strong(self.n + 1, source, target), lambda: kernels.adjacency(self.n + 1, source, target), self.n)
+        label, steps = run_both(lambda: label_components(self.n + 1, source, target), lambda: kernels.build_adjacency(self.n + 1, source, target), self.n)
         sizes = np.bincount(label)
         cyclic, first = np.unique(label[sizes[label] > 1], return_index=True)
-        chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:SHOWN].tolist()
+        chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:MAX_SHOWN].tolist()
         routes = [self._find_short_cycle(edges, label == part, steps, sessions) for part in chosen]
         cycles = [self._explain_cycle(level, edges, sessions, route) for route in routes]
-        return Cycles(TYPES[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)
+        return Cycles(CYCLE_TYPE_BY_LEVEL[level] + ("-process" if sessions else ""), level, len(cyclic), cycles)
 
-    def _find_short_cycle(self, edges: Small, inside: Flags, steps: Steps, sessions: bool) -> list[int]:
+    def _find_short_cycle(self, edges: Int32s, inside: Flags, steps: Adjacency, sessions: bool) -> list[int]:
         """Return a short cycle in a component: the shortest through one of its first edges that are not session edges."""
         import numpy as np
 
@@ -310,13 +310,13 @@ class _Analysis:
         forced = np.unique(forced[inside[forced[:, 0]] & inside[forced[:, 1]]], axis=0)
         forced = forced[np.argsort(-forced[:, 1], kind="stable")]  # those into the initial state first: their cycles have two steps
         best: list[int] = []
-        for source, target in forced[:STARTS].tolist():
+        for source, target in forced[:MAX_STARTS].tolist():
             route = self._find_path(target, source, steps, inside, sessions)
             if not best or len(route) < len(best):
                 best = route
         return best
 
-    def _find_path(self, source: int, goal: int, steps: Steps, inside: Flags, sessions: bool) -> list[int]:
+    def _find_path(self, source: int, goal: int, steps: Adjacency, inside: Flags, sessions: bool) -> list[int]:
         import numpy as np
 
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
@@ -324,13 +324,13 @@ class _Analysis:
         session_order = self.session_order
         parent, waiting = np.full(self.n + 1, -1, np.int64), np.empty(self.n + 1, np.int64)
         sessions_of = (sessions, session_order.chain, session_order.session_end, session_order.session_end.copy())
-        kernels.shortest_way(source, goal, *steps, inside, *sessions_of, parent, waiting)
+        kernels.search_shortest_path(source, goal, *steps, inside, *sessions_of, parent, waiting)
         found = [goal]
         while found[-1] != source:
             found.append(int(parent[found[-1]]))
         return found[::-1]
 
-    def _explain_cycle(self, level: Level, edges: Small, sessions: bool, route: list[int]) -> tuple[Order, list[Any]]:
+    def _explain_cycle(self, level: Level, edges: Int32s, sessions: bool, route: list[int]) -> tuple[BaseOrder, list[Any]]:
         """Apply the plain rules to a cycle's transactions and those that force its edges, and return their shortest cycle."""
         import numpy as np
 
@@ -340,7 +340,7 @@ class _Analysis:
         next_on_cycle = dict(zip(route, [*route[1:], route[0]], strict=True))
         near = np.zeros(self.n, np.bool_)
         near[list(involved)] = True
-        base = kernels.adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
+        base = kernels.build_adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
         committed = np.r_[self.columns.ok, False]
         for before, after, read, _ in edges[near[edges[:, 0]]].tolist():
             if next_on_cycle.get(before) == (after if after >= 0 else self.n):
@@ -354,10 +354,10 @@ class _Analysis:
         numbers = sorted(involved)
         txns = [self.resolved.txn(number, t) for number, t in enumerate(numbers)]
         known = self._reads_among(numbers, involved)
-        order = Order(Reading(txns, lambda number, at: (number, at) in known), sessions, self.first >= 0)
-        few = demanded(order, level)
-        part = parts(few, len(txns))[0]
-        return order, shortest(order, level, part, few)
+        order = BaseOrder(ReadsFrom(txns, lambda number, at: (number, at) in known), sessions, self.first >= 0)
+        few = required_edges(order, level)
+        part = find_cyclic_parts(few, len(txns))[0]
+        return order, find_shortest_cycle(order, level, part, few)
 
     def _reads_among(self, numbers: list[int], involved: set[int]) -> set[tuple[int, int]]:
         """Return (number, micro-op position) of these transactions' reads from one of them or from the initial state."""

@@ -27,10 +27,10 @@ from itertools import pairwise
 from typing import Any
 
 from splitbrain.checkers.transactions.txns import Txn
-from splitbrain.checkers.weak_isolation.causes import newest_causes
-from splitbrain.checkers.weak_isolation.order import FIRST, FORCED, Edges, Order, Why
-from splitbrain.checkers.weak_isolation.reading import INITIAL, Read
-from splitbrain.harness.op import OK
+from splitbrain.checkers.weak_isolation.causes import find_latest_causes
+from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, Edges, BaseOrder, EdgeReason
+from splitbrain.checkers.weak_isolation.reads_from import INITIAL, Read
+from splitbrain.harness.core.op import OK
 
 
 class Level(IntEnum):
@@ -42,10 +42,10 @@ class Level(IntEnum):
     CAUSAL = 3
 
 
-def demanded(order: Order, level: Level) -> Edges:
+def required_edges(order: BaseOrder, level: Level) -> Edges:
     """Return the edges whose cycles are the violations of the level. For CAUSAL, the base order must be acyclic."""
     edges = order.base_edges()
-    axiom = {Level.READ_COMMITTED: _read_committed, Level.READ_ATOMIC: _read_atomic, Level.CAUSAL: _causal}.get(level)
+    axiom = {Level.READ_COMMITTED: _read_committed_edges, Level.READ_ATOMIC: _read_atomic_edges, Level.CAUSAL: _causal_edges}.get(level)
     if axiom is not None:
         for before, after, why in axiom(order):
             if before != after and before != INITIAL:
@@ -54,35 +54,35 @@ def demanded(order: Order, level: Level) -> Edges:
     for root in sorted(entered_roots):  # edges out of these roots matter only if some edge leads into them
         for txn in order.members:
             if txn.number != root:
-                edges.setdefault((root, txn.number), Why(FIRST))
+                edges.setdefault((root, txn.number), EdgeReason(FIRST))
     return edges
 
 
-Forced = Iterator[tuple[int, int, Why]]
+ForcedEdges = Iterator[tuple[int, int, EdgeReason]]
 
 
-def _read_committed(order: Order) -> Forced:
+def _read_committed_edges(order: BaseOrder) -> ForcedEdges:
     """Yield edges between successive reads of a key, and from each t2 to the next read, after it was seen, of each key it wrote."""
     last = order.reading.last
     for txn in order.members:
         reads = order.reading.reads[txn.number]
         if len(reads) < 2:
             continue
-        by_key = _by_key(reads)
+        by_key = _group_by_key(reads)
         for key_reads in by_key.values():
             for earlier, later in pairwise(key_reads):
-                yield earlier.writer, later.writer, Why(FORCED, txn.number, later.at, earlier.at)
+                yield earlier.writer, later.writer, EdgeReason(FORCED, txn.number, later.at, earlier.at)
         first: dict[int, int] = {}
         for read in reads:
             first.setdefault(read.writer, read.at)
         for writer, at in first.items():
-            for key in _common(last[writer], by_key) if writer != INITIAL else ():
+            for key in _common_keys(last[writer], by_key) if writer != INITIAL else ():
                 following = next((read for read in by_key[key] if read.at > at), None)
                 if following is not None:
-                    yield writer, following.writer, Why(FORCED, txn.number, following.at, at)
+                    yield writer, following.writer, EdgeReason(FORCED, txn.number, following.at, at)
 
 
-def _read_atomic(order: Order) -> Forced:
+def _read_atomic_edges(order: BaseOrder) -> ForcedEdges:
     """Yield edges from the session's latest writer of each key read, and from each t2 that was read to the writers read for its keys."""
     last = order.reading.last
     newest: dict[tuple[int, Hashable], int] = {}
@@ -90,42 +90,42 @@ def _read_atomic(order: Order) -> Forced:
         reads = order.reading.reads[txn.number]
         if order.sessions:
             for read in reads:
-                yield newest.get((txn.process, read.key), INITIAL), read.writer, Why(FORCED, txn.number, read.at)
-        yield from _over_first(order, txn, reads)
+                yield newest.get((txn.process, read.key), INITIAL), read.writer, EdgeReason(FORCED, txn.number, read.at)
+        yield from _missed_first_edges(order, txn, reads)
         if len(reads) > 1:
-            by_key = _by_key(reads)
+            by_key = _group_by_key(reads)
             for writer, by in {read.writer: read.at for read in reversed(reads)}.items():
-                for key in _common(last[writer], by_key) if writer != INITIAL else ():
+                for key in _common_keys(last[writer], by_key) if writer != INITIAL else ():
                     for read in by_key[key]:
-                        yield writer, read.writer, Why(FORCED, txn.number, read.at, by)
+                        yield writer, read.writer, EdgeReason(FORCED, txn.number, read.at, by)
         if txn.outcome == OK:
             newest.update(((txn.process, key), txn.number) for key in last[txn.number])
 
 
-def _causal(order: Order) -> Forced:
+def _causal_edges(order: BaseOrder) -> ForcedEdges:
     """Yield edges from the latest writers of each read's key that reach the reader."""
     for txn in order.members:
-        yield from _over_first(order, txn, order.reading.reads[txn.number])
-    for reader, read, cause in newest_causes(order):
-        yield cause, read.writer, Why(FORCED, reader, read.at)
+        yield from _missed_first_edges(order, txn, order.reading.reads[txn.number])
+    for reader, read, cause in find_latest_causes(order):
+        yield cause, read.writer, EdgeReason(FORCED, reader, read.at)
 
 
-def _over_first(order: Order, txn: Txn, reads: Sequence[Read]) -> Forced:
+def _missed_first_edges(order: BaseOrder, txn: Txn, reads: Sequence[Read]) -> ForcedEdges:
     """Yield an edge into the initial state, which closes a cycle, for each read that misses a write of the first transaction."""
     if order.first != INITIAL and txn.number != order.first:
         written = order.reading.last[order.first]
         for read in reads:
             if read.writer == INITIAL and read.key in written:
-                yield order.first, INITIAL, Why(FORCED, txn.number, read.at)
+                yield order.first, INITIAL, EdgeReason(FORCED, txn.number, read.at)
 
 
-def _by_key(reads: Sequence[Read]) -> dict[Hashable, list[Read]]:
+def _group_by_key(reads: Sequence[Read]) -> dict[Hashable, list[Read]]:
     by_key: dict[Hashable, list[Read]] = {}
     for read in reads:
         by_key.setdefault(read.key, []).append(read)
     return by_key
 
 
-def _common(one: dict[Hashable, Any], other: dict[Hashable, Any]) -> list[Hashable]:
+def _common_keys(one: dict[Hashable, Any], other: dict[Hashable, Any]) -> list[Hashable]:
     """Return the keys that both dicts have, iterating over the smaller one."""
     return [key for key in one if key in other] if len(one) < len(other) else [key for key in other if key in one]

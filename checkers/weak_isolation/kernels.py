@@ -15,12 +15,12 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 
-INITIAL, UNCLEAR, UNEXPLAINED = -1, -2, -3  # in place of a writer: the initial state, several writers, no writer
-FEW = 32  # up to this many keys are sorted by insertion, which allocates nothing
+INITIAL, AMBIGUOUS, UNEXPLAINED = -1, -2, -3  # in place of a writer: the initial state, several writers, no writer
+MAX_INSERTION_SORT = 32  # up to this many keys are sorted by insertion, which allocates nothing
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _mix(one, other, mask):  # type: ignore[no-untyped-def]
+def _hash(one, other, mask):  # type: ignore[no-untyped-def]
     mixed = (np.uint64(one) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(other) * np.uint64(0xC2B2AE3D27D4EB4F))
     return np.int64((mixed ^ (mixed >> np.uint64(31))) & np.uint64(mask))
 
@@ -32,7 +32,7 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
     known = np.empty(1 << 11, np.int64)
     count = 0
     for i in range(len(key)):
-        slot = _mix(key[i], 0, len(table) - 1)
+        slot = _hash(key[i], 0, len(table) - 1)
         while table[slot] >= 0 and known[table[slot]] != key[i]:
             slot = (slot + 1) & (len(table) - 1)
         if table[slot] < 0:
@@ -44,7 +44,7 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
                 known = np.concatenate((known, np.empty(len(known), np.int64)))
                 table = np.full(2 * len(table), -1, np.int64)
                 for k in range(count):
-                    slot = _mix(known[k], 0, len(table) - 1)
+                    slot = _hash(known[k], 0, len(table) - 1)
                     while table[slot] >= 0:
                         slot = (slot + 1) & (len(table) - 1)
                     table[slot] = k
@@ -54,7 +54,7 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def roles(ok, start, size, write, key, keys, value, null, of, final, external, wrong):  # type: ignore[no-untyped-def]
+def classify_mops(ok, start, size, write, key, keys, value, null, of, final, external, wrong):  # type: ignore[no-untyped-def]
     """Fill `of`, and mark each micro-op that is a `final` write to its key, an `external` read, or a `wrong` internal read.
 
     The micro-ops of failed transactions are not marked.
@@ -79,10 +79,10 @@ def roles(ok, start, size, write, key, keys, value, null, of, final, external, w
 
 
 @njit(cache=True, nogil=True, _nrt=False)
-def _slot(table, key, value, i):  # type: ignore[no-untyped-def]
+def _find_slot(table, key, value, i):  # type: ignore[no-untyped-def]
     """Return the slot for micro-op i's key and value, or the free slot where it belongs. Consecutive values share a cache line."""
     mask = len(table) - 1
-    slot = (_mix(key[i], value[i] >> 4, mask) + (value[i] & 15)) & mask
+    slot = (_hash(key[i], value[i] >> 4, mask) + (value[i] & 15)) & mask
     while table[slot] >= 0 and (key[table[slot]] != key[i] or value[table[slot]] != value[i]):
         slot = (slot + 1) & mask
     return slot
@@ -92,7 +92,7 @@ def _slot(table, key, value, i):  # type: ignore[no-untyped-def]
 def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-def]
     """Insert the micro-ops listed in `final` into the table, and mark in `twice` each entry whose key and value are written again."""
     for i in final:
-        slot = _slot(table, key, value, i)
+        slot = _find_slot(table, key, value, i)
         if table[slot] >= 0:
             twice[table[slot]] = True
         else:
@@ -100,20 +100,20 @@ def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-de
 
 
 @njit(cache=True, nogil=True)
-def resolve(reads, key, value, null, of, table, twice, r_writer):  # type: ignore[no-untyped-def]
+def resolve_writers(reads, key, value, null, of, table, twice, r_writer):  # type: ignore[no-untyped-def]
     """Fill `r_writer` with the transaction that each micro-op in `reads` read from, or with INITIAL, AMBIGUOUS or UNEXPLAINED."""
     for r in range(len(reads)):
         i, writer = reads[r], INITIAL
         if not null[i]:
-            found = table[_slot(table, key, value, i)]
-            writer = UNEXPLAINED if found < 0 else UNCLEAR if twice[found] else of[found]
+            found = table[_find_slot(table, key, value, i)]
+            writer = UNEXPLAINED if found < 0 else AMBIGUOUS if twice[found] else of[found]
             if writer == of[i]:
                 writer = UNEXPLAINED
         r_writer[r] = writer
 
 
 @njit(cache=True, nogil=True)
-def external_reads(start, size, external, r_start, r_op):  # type: ignore[no-untyped-def]
+def fill_external_reads(start, size, external, r_start, r_op):  # type: ignore[no-untyped-def]
     """Fill `r_op` with each transaction's external reads, starting at r_start[t]. `r_op` needs one spare entry."""
     count = 0
     for t in range(len(start)):
@@ -125,7 +125,7 @@ def external_reads(start, size, external, r_start, r_op):  # type: ignore[no-unt
 
 
 @njit(cache=True, nogil=True)
-def last_writes(ok, start, size, key, final, w_start, w_key):  # type: ignore[no-untyped-def]
+def fill_written_keys(ok, start, size, key, final, w_start, w_key):  # type: ignore[no-untyped-def]
     """Fill `w_key` with the sorted keys that each transaction writes, starting at w_start[t]."""
     count = 0
     for t in range(len(ok)):
@@ -134,7 +134,7 @@ def last_writes(ok, start, size, key, final, w_start, w_key):  # type: ignore[no
             if final[i]:
                 w_key[count] = key[i]
                 count += 1
-        if count - w_start[t] > FEW:
+        if count - w_start[t] > MAX_INSERTION_SORT:
             w_key[w_start[t] : count] = np.sort(w_key[w_start[t] : count])
             continue
         for w in range(w_start[t] + 1, count):

@@ -12,15 +12,15 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.transactions.txns import Txn
-from splitbrain.checkers.weak_isolation.causes import topological
-from splitbrain.checkers.weak_isolation.cycle import Step, parts, shortest
-from splitbrain.checkers.weak_isolation.graph import Level, demanded
-from splitbrain.checkers.weak_isolation.order import Order
-from splitbrain.checkers.weak_isolation.reading import FINDINGS, INITIAL, Finding, Reading, Unclear
-from splitbrain.harness.op import FAIL, INFO, OK
+from splitbrain.checkers.weak_isolation.causes import sort_topologically
+from splitbrain.checkers.weak_isolation.cycle import Step, find_cyclic_parts, find_shortest_cycle
+from splitbrain.checkers.weak_isolation.graph import Level, required_edges
+from splitbrain.checkers.weak_isolation.base_order import BaseOrder
+from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, Finding, ReadsFrom, AmbiguousRead
+from splitbrain.harness.core.op import FAIL, INFO, OK
 
-SHOWN = 8
-TYPES = {
+MAX_SHOWN = 8
+CYCLE_TYPE_BY_LEVEL = {
     Level.DEPENDENCY: "G1c",
     Level.READ_COMMITTED: "non-monotonic-read",
     Level.READ_ATOMIC: "fractured-read",
@@ -35,10 +35,10 @@ class Cycles(NamedTuple):
     type: str
     level: Level
     found: int
-    cycles: list[tuple[Order, list[Step]]]
+    cycles: list[tuple[BaseOrder, list[Step]]]
 
 
-class Judgement(NamedTuple):
+class LevelResult(NamedTuple):
     """The result of checking the levels.
 
     figures  the counts txns, ok, fail, info and sessions
@@ -53,8 +53,8 @@ class Judgement(NamedTuple):
     figures: dict[str, Any]
     seen: int
     counts: Counter[str]
-    shown: list[tuple[Finding, Order]]
-    unclear: tuple[Unclear, Sequence[Txn]] | None
+    shown: list[tuple[Finding, BaseOrder]]
+    unclear: tuple[AmbiguousRead, Sequence[Txn]] | None
     cycles: list[Cycles]
     upto: Level = Level.CAUSAL
 
@@ -66,47 +66,47 @@ class Judgement(NamedTuple):
         return min((max(found.level, Level.READ_COMMITTED) for found in self.cycles), default=None)
 
 
-def judge(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: bool = True, first: bool = False) -> Judgement:
+def check_levels(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: bool = True, first: bool = False) -> LevelResult:
     """Check register transactions, as returned by `read_register_txns`, up to a level.
 
     With `sessions`, the order within each process counts. With `first`, the first transaction precedes all others. Read committed and read
     atomic take O(n^1.5). Causal takes one pass per 4096 writes, over the part of the history where their keys are used.
     """
-    reading = Reading(txns)
-    order = Order(reading, sessions, first)
+    reading = ReadsFrom(txns)
+    order = BaseOrder(reading, sessions, first)
     outcomes = Counter(txn.outcome for txn in txns)
     figures: dict[str, Any] = {"txns": len(txns), **{outcome: outcomes[outcome] for outcome in (OK, FAIL, INFO)}}
     figures["sessions"] = len({txn.process for txn in txns})
     counts = Counter(finding.type for finding in reading.findings)
-    shown = [(one, order) for type_ in FINDINGS for one in [one for one in reading.findings if one.type == type_][:SHOWN]]
+    shown = [(one, order) for type_ in FINDING_TYPES for one in [one for one in reading.findings if one.type == type_][:MAX_SHOWN]]
     unclear = (reading.unclear[0], txns) if reading.unclear else None
-    return Judgement(figures, reading.seen, counts, shown, unclear, _cycles(order, level), level)
+    return LevelResult(figures, reading.seen, counts, shown, unclear, _find_cycles(order, level), level)
 
 
-def _cycles(order: Order, upto: Level) -> list[Cycles]:
-    if _keeps(order, upto):
+def _find_cycles(order: BaseOrder, upto: Level) -> list[Cycles]:
+    if _satisfies(order, upto):
         return []
-    without_sessions = _weakest(Order(order.reading, False, order.first != INITIAL), upto, "")
+    without_sessions = _find_weakest_violation(BaseOrder(order.reading, False, order.first != INITIAL), upto, "")
     if not order.sessions or (without_sessions is not None and without_sessions.level == Level.DEPENDENCY):
         return [without_sessions] if without_sessions is not None else []
-    with_sessions = _weakest(order, upto if without_sessions is None else Level(without_sessions.level - 1), "-process")
+    with_sessions = _find_weakest_violation(order, upto if without_sessions is None else Level(without_sessions.level - 1), "-process")
     return [found for found in (without_sessions, with_sessions) if found is not None]
 
 
-def _keeps(order: Order, level: Level) -> bool:
-    if level == Level.CAUSAL and topological(order) is None:
+def _satisfies(order: BaseOrder, level: Level) -> bool:
+    if level == Level.CAUSAL and sort_topologically(order) is None:
         return False
-    return not parts(demanded(order, level), len(order.reading.txns))
+    return not find_cyclic_parts(required_edges(order, level), len(order.reading.txns))
 
 
-def _weakest(order: Order, upto: Level, suffix: str) -> Cycles | None:
+def _find_weakest_violation(order: BaseOrder, upto: Level, suffix: str) -> Cycles | None:
     """Return the cycles of the weakest violated level, or None."""
     for level in Level:
         if level > upto:
             break
-        edges = demanded(order, level)
-        found = parts(edges, len(order.reading.txns))
+        edges = required_edges(order, level)
+        found = find_cyclic_parts(edges, len(order.reading.txns))
         if found:
-            cycles = [(order, shortest(order, level, part, edges)) for part in found[:SHOWN]]
-            return Cycles(TYPES[level] + suffix, level, len(found), cycles)
+            cycles = [(order, find_shortest_cycle(order, level, part, edges)) for part in found[:MAX_SHOWN]]
+            return Cycles(CYCLE_TYPE_BY_LEVEL[level] + suffix, level, len(found), cycles)
     return None

@@ -14,7 +14,7 @@ from typing import Annotated, Any
 import typer
 
 from splitbrain.harness.cli.maelstrom_app import app as maelstrom_app
-from splitbrain.harness.cli.once import Once
+from splitbrain.harness.cli.repeated_options import RepeatWarningCommand
 from splitbrain.harness.cli.series_app import app as series_app
 from splitbrain.harness.cli.shared_options import (
     AllowCode,
@@ -33,11 +33,11 @@ from splitbrain.harness.cli.shared_options import (
     Store,
 )
 from splitbrain.harness.cli.store_app import app as store_app
-from splitbrain.harness.errors import EXIT_USAGE, SplitbrainError
-from splitbrain.harness.words import printable_lines
+from splitbrain.harness.core.errors import EXIT_USAGE, SplitbrainError
+from splitbrain.harness.core.util.formatting import escape_lines
 
 
-def _version(wanted: bool) -> None:
+def _print_version(wanted: bool) -> None:
     if wanted:
         from importlib.metadata import version
 
@@ -57,12 +57,12 @@ app = typer.Typer(
 
 @app.callback()
 def splitbrain(
-    version: Annotated[bool, typer.Option("--version", help="Print the version.", is_eager=True, callback=_version)] = False,
+    version: Annotated[bool, typer.Option("--version", help="Print the version.", is_eager=True, callback=_print_version)] = False,
 ) -> None:
     """Overridden by the app's own help."""
 
 
-@app.command(cls=Once)
+@app.command(cls=RepeatWarningCommand)
 def run(
     context: typer.Context,
     target: Annotated[
@@ -125,12 +125,12 @@ def run(
 ) -> int:
     """One run: bring the cluster up, drive clients, break things, heal, judge, report."""
     given = {name: value for name, value in locals().items() if name != "context"}
-    from splitbrain.harness.cli.run_command import run_command
+    from splitbrain.harness.cli.commands.run_command import run_command
 
-    return run_command(given, _explicit(context, given))
+    return run_command(given, _find_explicit_options(context, given))
 
 
-@app.command(name="look", cls=Once)
+@app.command(name="look", cls=RepeatWarningCommand)
 def look_(
     target: Annotated[
         str, typer.Argument(help="Look only for this target, which may be your own file; default: all known ones.", show_default=False)
@@ -151,18 +151,18 @@ def look_(
     json: Json = False,
 ) -> int:
     """Show what runs in a compose project or on ssh hosts: systems, roles, possible faults, and the command. Changes nothing."""
-    from splitbrain.harness.cli.look_command import look_command
-    from splitbrain.harness.cli.options import key_values, labels, listed
+    from splitbrain.harness.cli.commands.look_command import look_command
+    from splitbrain.harness.cli.options import parse_key_values, normalize_labels, split_list_option
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target, compose=compose, service=service, label=labels(label), containers=listed(containers), time_limit=time_limit)
-    plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = listed(ssh_hosts), ssh_user, ssh_key, ssh_jump
+    plan = Plan(target, compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers), time_limit=time_limit)
+    plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new
-    plan.target_options = key_values(option, "-o")
+    plan.target_options = parse_key_values(option, "-o")
     return look_command(plan, json, write)
 
 
-@app.command(cls=Once)
+@app.command(cls=RepeatWarningCommand)
 def check(
     paths: Annotated[list[Path], typer.Argument(help="Runs' folders or history files.", show_default=False)],
     as_: Annotated[str, typer.Option("--as", help="Workload or model (`list models`), or your own: FILE.py:Class.")] = "",
@@ -179,15 +179,15 @@ def check(
     allow_code: AllowCode = False,
 ) -> int:
     """Judge stored runs or history files of other tools; with several, the worst verdict decides the exit code."""
-    from splitbrain.harness.cli.check_command import check_command
-    from splitbrain.harness.cli.options import key_json
-    from splitbrain.harness.judge.case import Budget, Question
+    from splitbrain.harness.cli.commands.check_command import check_command
+    from splitbrain.harness.cli.options import parse_json_options
+    from splitbrain.harness.check.case import Budget, CheckRequest
 
-    question = Question(as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, key_json(option), allow_code)
+    question = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code)
     return check_command(paths, question, json, details, junit)
 
 
-@app.command(cls=Once)
+@app.command(cls=RepeatWarningCommand)
 def explain(
     path: Annotated[Path, typer.Argument(help="A run's folder or a history file.", show_default=False)],
     minimize: Annotated[bool, typer.Option("--minimize", help="Leave out all operations that are not needed to show the anomaly.")] = False,
@@ -206,11 +206,11 @@ def explain(
     allow_code: AllowCode = False,
 ) -> int:
     """Explain an invalid history: each anomaly with a time line, its operations, and the proof of each step."""
-    from splitbrain.harness.cli.explain_command import OutputOptions, explain_command
-    from splitbrain.harness.cli.options import key_json
-    from splitbrain.harness.judge.case import Budget, Question
+    from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
+    from splitbrain.harness.cli.options import parse_json_options
+    from splitbrain.harness.check.case import Budget, CheckRequest
 
-    question = Question(as_, format, consistency, Budget(timeout, memory), failed_cas, False, key_json(option), allow_code)
+    question = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
     return explain_command(path, question, OutputOptions(minimize, out, anomaly, most, patience, dot))
 
 
@@ -225,7 +225,7 @@ def convert(
     to_format: Annotated[str, typer.Option("--to", help="jsonl, edn or json; default: by OUT's extension.")] = "",
 ) -> int:
     """Convert a history of any format for other tools: Jepsen, Elle, Knossos, elle-cli, Porcupine."""
-    from splitbrain.harness.cli.convert_command import convert_command
+    from splitbrain.harness.cli.commands.convert_command import convert_command
 
     return convert_command(source, to, format, to_format)
 
@@ -236,7 +236,7 @@ def client_check(
     address: Annotated[str, typer.Argument(help="A running node, host:port.", show_default=False)],
 ) -> int:
     """Try a client program line by line at a running node. Exit 0: it keeps the contract."""
-    from splitbrain.harness.cli.client_check_command import client_check_command
+    from splitbrain.harness.cli.commands.client_check_command import client_check_command
 
     return client_check_command(program, address)
 
@@ -273,9 +273,9 @@ def pacelc(
 
     Exit 0: all measured; 2: something is unknown.
     """
-    from splitbrain.harness.cli.pacelc_command import Asked, pacelc_command
+    from splitbrain.harness.cli.commands.pacelc_command import PacelcOptions, pacelc_command
 
-    return pacelc_command(Asked(target, ",".join(levels), option, cluster, nodes, time_limit, delay, seed, store), json)
+    return pacelc_command(PacelcOptions(target, ",".join(levels), option, cluster, nodes, time_limit, delay, seed, store), json)
 
 
 spec = typer.Typer(no_args_is_help=True, help="The patterns' TLA+ specs: TLC finds the counterexample with a switch off, none with it on.")
@@ -289,7 +289,7 @@ def spec_check(
     specs: Annotated[str, typer.Option(help="A folder of your own specs, with a specs.toml; default: ours.")] = "",
 ) -> int:
     """Check every position of every spec's switches. Exit 0: all as promised."""
-    from splitbrain.harness.cli.spec_command import spec_command
+    from splitbrain.harness.cli.commands.spec_command import spec_command
 
     return spec_command(name, traces, specs)
 
@@ -303,7 +303,7 @@ def spec_replay(
     store: Store = "store",
 ) -> int:
     """Replay TLC's counterexample on real nodes, message by message, without and with the pattern. Exit 0: an anomaly only without it."""
-    from splitbrain.harness.cli.spec_command import replay_command
+    from splitbrain.harness.cli.commands.spec_command import replay_command
 
     return replay_command(name, position, constant, store, specs)
 
@@ -319,9 +319,9 @@ def doctor(
     ssh_accept_new: SshAcceptNew = False,
 ) -> int:
     """Check what this machine, its clusters and these ssh hosts can do, by trying each fault, and show how to fix what is missing."""
-    from splitbrain.harness.cli.doctor_command import doctor_command
+    from splitbrain.harness.cli.commands.doctor_command import doctor_command
 
-    return doctor_command(_ssh(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new), cluster)
+    return doctor_command(_make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new), cluster)
 
 
 @app.command()
@@ -335,7 +335,7 @@ def prepare(
     ] = False,
 ) -> int:
     """Download and build what a target needs, so that `run --offline` works."""
-    from splitbrain.harness.cli.prepare_command import prepare_command
+    from splitbrain.harness.cli.commands.prepare_command import prepare_command
 
     return prepare_command(target, cluster, option, kernels, measure)
 
@@ -351,12 +351,12 @@ def heal(
     ssh_accept_new: SshAcceptNew = False,
 ) -> int:
     """Remove what killed runs left behind: faults, containers, networks, processes. Exit 0: nothing is left."""
-    from splitbrain.harness.cli.heal_command import heal_command
+    from splitbrain.harness.cli.commands.heal_command import heal_command
 
-    return heal_command(everyone, _ssh(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new))
+    return heal_command(everyone, _make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new))
 
 
-@app.command(cls=Once)
+@app.command(cls=RepeatWarningCommand)
 def fault(
     kind: Annotated[str, typer.Argument(help="The fault; `list faults` shows all with their parameters.", show_default=False)],
     for_: Annotated[str, typer.Option("--for", help="How long: 500ms, 30s, 2m.")] = "30s",
@@ -379,18 +379,18 @@ def fault(
     json: Json = False,
 ) -> int:
     """Inject one fault into a running cluster: shows the proof, heals at the end and on Ctrl-C. Exit 0: in place and healed; else 2."""
-    from splitbrain.harness.cli.fault_command import fault_command
-    from splitbrain.harness.cli.options import labels, listed
+    from splitbrain.harness.cli.commands.fault_command import fault_command
+    from splitbrain.harness.cli.options import normalize_labels, split_list_option
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target="by-hand", compose=compose, service=service, label=labels(label), containers=listed(containers))
+    plan = Plan(target="by-hand", compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers))
     plan.seed, plan.offline = seed, offline
-    plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = listed(ssh_hosts), ssh_user, ssh_key, ssh_jump
+    plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new
     return fault_command(kind, plan, for_, nodes, target, param, quiet, json)
 
 
-@app.command(cls=Once)
+@app.command(cls=RepeatWarningCommand)
 def diff(
     target: Annotated[str, typer.Argument(help="The target: a name or FILE.py[:Class].", show_default=False)],
     addresses: Annotated[str, typer.Argument(help="The nodes' addresses: host[:port],...; or use one of the options.")] = "",
@@ -407,12 +407,12 @@ def diff(
     json: Json = False,
 ) -> int:
     """Compare live replicas: which keys differ, side by side. Exit 0: equal; 1: something differs; 2: a node did not answer."""
-    from splitbrain.harness.cli.diff_command import Asked, diff_command
-    from splitbrain.harness.cli.options import labels, listed
+    from splitbrain.harness.cli.commands.diff_command import DiffOptions, diff_command
+    from splitbrain.harness.cli.options import normalize_labels, split_list_option
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target=target, compose=compose, service=service, label=labels(label), containers=listed(containers), store=store)
-    return diff_command(plan, Asked(addresses, run, option, prefix, for_, watch, json))
+    plan = Plan(target=target, compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers), store=store)
+    return diff_command(plan, DiffOptions(addresses, run, option, prefix, for_, watch, json))
 
 
 @app.command()
@@ -422,7 +422,7 @@ def demo(
     seed: Annotated[int, typer.Option(help="The seed of the faults.")] = 7,
 ) -> int:
     """The five-minute tour: a store that loses writes, caught; the same store with a quorum protocol, valid. Exit 0: both as promised."""
-    from splitbrain.harness.cli.demo_command import demo_command
+    from splitbrain.harness.cli.commands.demo_command import demo_command
 
     return demo_command(store, quiet, seed)
 
@@ -432,13 +432,13 @@ app.add_typer(store_app)
 app.add_typer(maelstrom_app, name="maelstrom")
 
 
-def _ssh(hosts: list[str], user: str, key: str, jump: str, password: str, accept_new: bool) -> Any:
-    from splitbrain.harness.cluster import Ssh
+def _make_ssh_settings(hosts: list[str], user: str, key: str, jump: str, password: str, accept_new: bool) -> Any:
+    from splitbrain.harness.core.protocols.cluster import Ssh
 
     return Ssh(tuple(hosts), user, key, jump, password, accept_new)
 
 
-def _explicit(context: typer.Context, given: dict[str, Any]) -> set[str]:
+def _find_explicit_options(context: typer.Context, given: dict[str, Any]) -> set[str]:
     """Return the names of the parameters given on the command line. A plan file supplies the others."""
     sources = {name: context.get_parameter_source(name) for name in given}
     return {name for name, source in sources.items() if source is not None and source.name == "COMMANDLINE"}
@@ -448,27 +448,27 @@ def main(arguments: list[str]) -> int:
     """Parse the arguments, run the command, return the exit code."""
     usage_error: type[Exception] = typer.BadParameter.__mro__[1]
     try:
-        code = _app_for(arguments)(args=arguments, prog_name="splitbrain", standalone_mode=False)
+        code = _select_app(arguments)(args=arguments, prog_name="splitbrain", standalone_mode=False)
         return code if isinstance(code, int) else 0
     except SplitbrainError as error:
-        print(printable_lines(str(error)), file=sys.stderr)  # the message may quote untrusted output of a service
+        print(escape_lines(str(error)), file=sys.stderr)  # the message may quote untrusted output of a service
         return error.exit_code
     except MemoryError:
-        from splitbrain.harness.history import memory
+        from splitbrain.harness.core.util import memory
 
-        available = memory.free()
-        message = f"out of memory: {memory.text(available.size)} are free, and {available.bound}."
+        available = memory.measure_free_memory()
+        message = f"out of memory: {memory.format_bytes(available.size)} are free, and {available.bound}."
         print(f"{message}\nWay out: give it more memory, or a smaller part of the history.", file=sys.stderr)
         return EXIT_USAGE
     except usage_error as error:
-        return _wrong_use(error)
+        return _report_usage_error(error)
     except typer.Exit as end:
         return end.exit_code
     except typer.Abort:
         return 130
 
 
-def _app_for(arguments: list[str]) -> typer.Typer:
+def _select_app(arguments: list[str]) -> typer.Typer:
     """Return a copy of the app with only the invoked command: building all commands takes typer longer than a small check takes."""
     commands = [*app.registered_commands, *series_app.registered_commands, *store_app.registered_commands]
     called = [one for one in commands if one.callback and arguments[:1] == [one.name or one.callback.__name__.replace("_", "-")]]
@@ -479,12 +479,12 @@ def _app_for(arguments: list[str]) -> typer.Typer:
     return reduced
 
 
-def _wrong_use(error: Any) -> int:
+def _report_usage_error(error: Any) -> int:
     """Print a command-line parsing error with a hint, and return the exit code."""
     if type(error).__name__ == "NoArgsIsHelpError":
         return 0
     command = error.ctx.command_path if getattr(error, "ctx", None) is not None else "splitbrain"
     message = error.format_message() if hasattr(error, "format_message") else str(error)
     end = "" if message.rstrip(".").endswith("?") else "."
-    print(printable_lines(f"{message.rstrip('.')}{end}\nWay out: {command} --help shows the options."), file=sys.stderr)
+    print(escape_lines(f"{message.rstrip('.')}{end}\nWay out: {command} --help shows the options."), file=sys.stderr)
     return EXIT_USAGE

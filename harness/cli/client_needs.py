@@ -9,32 +9,32 @@ import inspect
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.capabilities import methods
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.protocols.capabilities import methods
+from splitbrain.harness.core.options import Option
 
 
-def told_needs(cls: Any) -> list[str]:
+def format_client_needs(cls: Any) -> list[str]:
     """Return lines that list the required capability, its methods, and the extra methods that some options require."""
     defaults = {name: option.default for name, option in cls.options.items()}
     try:
         needs = cls.needs(defaults)
     except LookupError:  # raised by the base class: the workload does not define `needs` yet
         return ["it does not say what a client needs: its `needs` is missing"]
-    lines = [f"a client needs {needs.__name__}: {_first(needs)}", *_signatures(needs, ())]
-    for name, value in _others(cls.options):
+    lines = [f"a client needs {needs.__name__}: {_describe_capability(needs)}", *_format_signatures(needs, ())]
+    for name, value in _list_alternative_values(cls.options):
         other = cls.needs({**defaults, name: value})
         if other is not needs:
             shown = str(value).lower() if isinstance(value, bool | str) else "…"
-            lines += [f"with -w {name}={shown} it needs {other.__name__}: {_first(other)}", *_signatures(other, methods(needs))]
+            lines += [f"with -w {name}={shown} it needs {other.__name__}: {_describe_capability(other)}", *_format_signatures(other, methods(needs))]
     return lines
 
 
-def _first(capability: type) -> str:
+def _describe_capability(capability: type) -> str:
     """Return the capability's docstring on one line."""
     return " ".join((inspect.getdoc(capability) or "").split())
 
 
-def _signatures(capability: type, known: Any) -> Iterator[str]:
+def _format_signatures(capability: type, known: Any) -> Iterator[str]:
     """Yield a line such as `  add(name, element, ext=None)` for each method not in `known`, with its return type if it has one."""
     for name in methods(capability):
         if name not in known:
@@ -46,7 +46,7 @@ def _signatures(capability: type, known: Any) -> Iterator[str]:
             yield f"  {name}({parameters})" + (f" -> {return_type}" if return_type not in ("None", "Any") else "")
 
 
-def _others(options: Mapping[str, Option]) -> Iterator[tuple[str, Any]]:
+def _list_alternative_values(options: Mapping[str, Option]) -> Iterator[tuple[str, Any]]:
     """Yield (option name, value) pairs with non-default values to try."""
     for name, option in options.items():
         for value in option.choices or ((not option.default,) if isinstance(option.default, bool) else ()):

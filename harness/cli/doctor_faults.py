@@ -14,7 +14,7 @@ def print_faults(console: Any, clusters: Sequence[str]) -> None:
     from rich.markup import escape
     from rich.table import Table
 
-    from splitbrain.harness.by_hand.probing import probe_clusters, rows
+    from splitbrain.harness.cli.diagnostics.probing import probe_clusters, build_support_rows
 
     probed = probe_clusters(clusters)
     table = Table(title="faults", title_justify="left", box=None, pad_edge=False, header_style="dim")
@@ -22,7 +22,7 @@ def print_faults(console: Any, clusters: Sequence[str]) -> None:
     for name in probed:
         table.add_column(name, overflow="fold")
     reasons: list[str] = []
-    for row in rows(probed):
+    for row in build_support_rows(probed):
         cells = []
         for works, detail in row.cells.values():
             if works:

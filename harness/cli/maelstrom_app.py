@@ -67,6 +67,6 @@ def run_nodes(
     [bold]splitbrain maelstrom test -w broadcast --bin ./node --node-count 5 --time-limit 20 --rate 10 --nemesis partition[/]
     """
     given = dict(locals())
-    from splitbrain.harness.cli.maelstrom_command import test_command
+    from splitbrain.harness.cli.commands.maelstrom_command import test_command
 
     return test_command(given)

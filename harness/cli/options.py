@@ -13,27 +13,27 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.judge.case import Budget, Question
-from splitbrain.harness.masking import MASK, mask_option
-from splitbrain.harness.registry import check_consistency
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.check.case import Budget, CheckRequest
+from splitbrain.harness.core.masking import MASK, mask_option
+from splitbrain.harness.core.registry import check_consistency
 
-LONGEST_S, MOST_MB = 10_000_000.0, 100_000_000
+MAX_TIMEOUT_S, MAX_MEMORY_MB = 10_000_000.0, 100_000_000
 DAY_S = 24 * 3600.0
 _TIME = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)?")
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0, None: 1.0}
 
 
-def run_or_file(path: Path) -> Path:
+def resolve_history_path(path: Path) -> Path:
     """Return the path if it exists, or else the folder of the run with that name (such as `latest`) in the default store."""
     if path.exists() or len(path.parts) != 1 or not (Path("store") / path / "plan.toml").is_file():
         return path
-    from splitbrain.harness.store.runs import run_folder
+    from splitbrain.harness.store.runs import find_stored_run
 
-    return run_folder(Path("store"), str(path))
+    return find_stored_run(Path("store"), str(path))
 
 
-def check_question(question: Question) -> None:
+def check_question(question: CheckRequest) -> None:
     """Raise UsageError if the options of `check` or `explain` are invalid regardless of the history."""
     check_consistency(question.consistency)
     check_budget(question.budget)
@@ -44,9 +44,9 @@ def check_question(question: Question) -> None:
 def check_budget(budget: Budget) -> None:
     """Raise UsageError if the checkers' time or memory limit is out of range."""
     timeout, memory = budget
-    if not 0 <= timeout <= LONGEST_S:  # also refuses NaN
+    if not 0 <= timeout <= MAX_TIMEOUT_S:  # also refuses NaN
         raise UsageError(f"--timeout is {timeout:g}", way_out="give the seconds that a checker may take, such as --timeout 600")
-    if not 1 <= memory <= MOST_MB:
+    if not 1 <= memory <= MAX_MEMORY_MB:
         raise UsageError(f"--memory is {memory}", way_out="give the MB that a checker may take, such as --memory 8192")
 
 
@@ -56,7 +56,7 @@ def check_seed(seed: int, option: str = "--seed") -> None:
         raise UsageError(f"{option} is {seed}", way_out=f"give a whole number from 0 up, such as {option} 7")
 
 
-def key_values(given: Iterable[str], flag: str) -> dict[str, str]:
+def parse_key_values(given: Iterable[str], flag: str) -> dict[str, str]:
     """Parse `key=value` strings into a dict. A repeated key prints a warning and its last value wins. Raise UsageError without "="."""
     pairs: dict[str, str] = {}
     for text in given:
@@ -64,20 +64,20 @@ def key_values(given: Iterable[str], flag: str) -> dict[str, str]:
         if not equals or not key:
             raise UsageError(f"{flag} {text!r} is not key=value", way_out=f"write it as {flag} name=value")
         if pairs.get(key, value) != value:
-            print(f"{flag} {key}= is given more than once: {_shown(key, value)} is used", file=sys.stderr)
+            print(f"{flag} {key}= is given more than once: {_mask_value(key, value)} is used", file=sys.stderr)
         pairs[key] = value
     return pairs
 
 
-def _shown(key: str, value: str) -> str:
+def _mask_value(key: str, value: str) -> str:
     hidden = re.search("pass|secret|token", key) and not value.startswith("env:")
     return MASK if hidden else str(mask_option(value))
 
 
-def key_json(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
+def parse_json_options(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
     """Parse ["total=100"] into {"total": 100}. Values are JSON if they parse, otherwise text. Hyphens in names become underscores."""
     found: dict[str, Any] = {}
-    for name, value in key_values(given, flag).items():
+    for name, value in parse_key_values(given, flag).items():
         try:
             found[name.replace("-", "_")] = msgspec.json.decode(value)
         except msgspec.DecodeError:
@@ -87,18 +87,18 @@ def key_json(given: Iterable[str], flag: str = "-o") -> dict[str, Any]:
     return found
 
 
-def listed(given: str | Iterable[str]) -> list[str]:
+def split_list_option(given: str | Iterable[str]) -> list[str]:
     """Return the items of a list option, given as a,b or by repeating the option."""
     texts = [given] if isinstance(given, str) else given
     return [part.strip() for text in texts for part in text.split(",") if part.strip()]
 
 
-def labels(given: str | Sequence[str]) -> str | list[str]:
+def normalize_labels(given: str | Sequence[str]) -> str | list[str]:
     """Convert the values of `--label` to the plan's format: a string for one label, a list for several."""
     return given if isinstance(given, str) else given[0] if len(given) == 1 else list(given) or ""
 
 
-def seconds(text: str, what: str) -> float:
+def parse_duration_option(text: str, what: str) -> float:
     """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day."""
     found = _TIME.fullmatch(text.strip())
     lasts_s = float(found[1]) * _UNITS[found[2]] if found else 0.0

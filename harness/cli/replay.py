@@ -13,12 +13,12 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.registry import ALLOW_CODE, Untrusted, describe_code, split_file
-from splitbrain.harness.store.plan import PROGRAMS, is_recorded, locate_files, names_of_code, read_plan, rename_files, run_of_plan
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, describe_code, split_file
+from splitbrain.harness.store.plan import PROGRAM_OPTIONS, is_recorded, locate_files, list_code_names, read_plan, map_file_names, find_run_folder
 from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.store.trust import is_in_store_of, is_own_file, project_of
-from splitbrain.harness.words import printable
+from splitbrain.harness.store.trust import is_in_store_of, is_own_file, find_project
+from splitbrain.harness.core.util.formatting import escape_line
 
 
 class Replay:
@@ -26,7 +26,7 @@ class Replay:
 
     def __init__(self, path: Path, of_run: bool = False) -> None:
         self.plan = read_plan(path, of_run=of_run)
-        self._run = path.parent if of_run else run_of_plan(path)
+        self._run = path.parent if of_run else find_run_folder(path)
         self._recorded = is_recorded(path)
         self._raw_plan = read_plan(path, locate=False)
         self._options_as_read = dict(self.plan.target_options)
@@ -41,16 +41,16 @@ class Replay:
         if lines:
             commands = list(_list_commands(self.plan.schedule))
             listing = ["this run is not known to be yours; repeating it would", *(f"  {line}" for line in (*lines, *commands))]
-            print(*map(printable, listing), sep="\n", file=sys.stderr, flush=True)
+            print(*map(escape_line, listing), sep="\n", file=sys.stderr, flush=True)
             if not allow_code or (commands and not allow_commands):
                 flags = f"{ALLOW_CODE} --allow-commands" if commands else ALLOW_CODE
                 raise UsageError(
                     "a foreign run is not repeated without your consent", "nothing was started", f"if you trust it, add {flags}"
                 )
-        rename_files(self.plan, str)  # turns Untrusted names into plain strings
+        map_file_names(self.plan, str)  # turns Untrusted names into plain strings
 
     def _list_code(self) -> Iterator[str]:
-        foreign = (name for name in names_of_code(self.plan) if isinstance(name, Untrusted))
+        foreign = (name for name in list_code_names(self.plan) if isinstance(name, Untrusted))
         return (f"execute {describe_code(name)}" for name in dict.fromkeys(foreign))
 
     def _list_options(self) -> Iterator[str]:
@@ -69,7 +69,7 @@ class Replay:
         if self._run is None or not value:
             return False
         file = split_file(value)
-        if not (name in PROGRAMS or file or ("/" in value and os.path.isfile(value) and os.access(value, os.X_OK))):
+        if not (name in PROGRAM_OPTIONS or file or ("/" in value and os.path.isfile(value) and os.access(value, os.X_OK))):
             return False
         if self._recorded:  # a run recorded on this machine has absolute paths, unless the file has moved
             return bool(name) and value.startswith(("./", "../"))
@@ -90,11 +90,11 @@ class Replay:
             yield f"write to and inject faults into the containers of {', '.join(filter(None, (plan.compose, *labels, *plan.containers)))}"
 
     def _names_own_file(self, run: Path) -> bool:
-        files = filter(None, map(split_file, names_of_code(self._raw_plan)))
+        files = filter(None, map(split_file, list_code_names(self._raw_plan)))
         return any(is_own_file(file, run, self._raw_plan.store) for file, _ in files)
 
     def _is_in_own_store(self, run: Path) -> bool:
-        project = project_of(run, self._raw_plan.store)
+        project = find_project(run, self._raw_plan.store)
         return project is not None and is_in_store_of(project, run, "store")
 
 

@@ -28,11 +28,11 @@ def matrix(
     store: Store = "store",
 ) -> int:
     """Run a target with and without each pattern, under the same faults: the anomaly, and the pattern's cost. Exit 0: all as promised."""
-    from splitbrain.harness.cli.matrix_command import matrix_command
-    from splitbrain.harness.compiled.threads import cores
-    from splitbrain.harness.experiments.machines import on_scheduler
+    from splitbrain.harness.cli.commands.matrix_command import matrix_command
+    from splitbrain.harness.compiled.parallel import count_cores
+    from splitbrain.harness.experiments.machines import use_scheduler
 
-    with on_scheduler(scheduler, jobs or cores()) as machines:
+    with use_scheduler(scheduler, jobs or count_cores()) as machines:
         return matrix_command(target, pattern, seeds, first_seed, cluster, ",".join(sides), store, again, jobs or machines)
 
 
@@ -52,14 +52,14 @@ def track(
 
     Exit 0: all found, and every control is valid; 1: a finding was missed, or a control is invalid; 2: something has no verdict.
     """
-    from splitbrain.harness.cli.track_command import Asked, track_command
-    from splitbrain.harness.experiments.machines import on_scheduler
-    from splitbrain.harness.registry import find
+    from splitbrain.harness.cli.commands.track_command import TrackOptions, track_command
+    from splitbrain.harness.experiments.machines import use_scheduler
+    from splitbrain.harness.core.registry import find
 
     folder = findings or find("findings", "shipped")
-    with on_scheduler(scheduler, jobs) as machines:
+    with use_scheduler(scheduler, jobs) as machines:
         return track_command(
-            names or [], folder, Asked(repeat, cluster, max(jobs, machines), store, figures or Path(store) / "track.jsonl", controls)
+            names or [], folder, TrackOptions(repeat, cluster, max(jobs, machines), store, figures or Path(store) / "track.jsonl", controls)
         )
 
 
@@ -77,11 +77,11 @@ def shrink(
 
     The run is repeated with less and less, each variant as often as it takes to tell luck from cause.
     """
-    from splitbrain.harness.cli.shrink_command import Asked, shrink_command
-    from splitbrain.harness.experiments.machines import on_scheduler
+    from splitbrain.harness.cli.commands.shrink_command import ShrinkOptions, shrink_command
+    from splitbrain.harness.experiments.machines import use_scheduler
 
-    with on_scheduler(scheduler, jobs) as machines:
-        return shrink_command(run, Asked(anomaly, for_, max(jobs, machines), store, allow_code=allow_code))
+    with use_scheduler(scheduler, jobs) as machines:
+        return shrink_command(run, ShrinkOptions(anomaly, for_, max(jobs, machines), store, allow_code=allow_code))
 
 
 @app.command()
@@ -117,8 +117,8 @@ def search(
     Exit 0: no anomaly was found; 1: some were.
     """
     given = dict(locals())
-    from splitbrain.harness.cli.search_command import Asked, search_command
-    from splitbrain.harness.experiments.machines import on_scheduler
+    from splitbrain.harness.cli.commands.search_command import SearchOptions, search_command
+    from splitbrain.harness.experiments.machines import use_scheduler
 
-    with on_scheduler(scheduler, jobs) as machines:
-        return search_command(given, Asked(for_, max(jobs, machines), name, random, shrink, stop_on_anomaly, allow_code=allow_code))
+    with use_scheduler(scheduler, jobs) as machines:
+        return search_command(given, SearchOptions(for_, max(jobs, machines), name, random, shrink, stop_on_anomaly, allow_code=allow_code))

@@ -20,7 +20,7 @@ def list_(
     store: Store = "store",
 ) -> int:
     """List targets, workloads, faults, checkers, models, stored runs."""
-    from splitbrain.harness.cli.list_command import list_command
+    from splitbrain.harness.cli.commands.list_command import list_command
 
     return list_command(what, store)
 
@@ -34,7 +34,7 @@ def show(
     allow_code: AllowCode = False,
 ) -> int:
     """Show a stored run's verdict, or the options of a target or workload. A run gives its verdict's exit code."""
-    from splitbrain.harness.cli.show_command import show_command
+    from splitbrain.harness.cli.commands.show_command import show_command
 
     return show_command(what, store, json, details, allow_code)
 
@@ -44,7 +44,7 @@ def open_(
     what: Annotated[str, typer.Argument(help="A run's folder or name.")] = "latest", store: Store = "store", allow_code: AllowCode = False
 ) -> int:
     """Open a run's page in the browser: the verdict, plots on one time axis, each finding with a picture."""
-    from splitbrain.harness.cli.open_command import open_command
+    from splitbrain.harness.cli.commands.open_command import open_command
 
     return open_command(what, store, allow_code)
 
@@ -56,7 +56,7 @@ def serve(
     port: Annotated[int, typer.Option(help="The port; 0: any free one.")] = 8321,
 ) -> int:
     """Show the store in a browser: search and sort runs, compare two, follow one that runs."""
-    from splitbrain.harness.cli.serve_command import serve_command
+    from splitbrain.harness.cli.web.serve_command import serve_command
 
     return serve_command(store, host, port)
 
@@ -64,7 +64,7 @@ def serve(
 @app.command()
 def schema() -> int:
     """Print the JSON Schema of results.json, which `--json` prints too."""
-    from splitbrain.harness.store.results import schema_text
+    from splitbrain.harness.store.results import format_schema
 
-    sys.stdout.write(schema_text())
+    sys.stdout.write(format_schema())
     return 0

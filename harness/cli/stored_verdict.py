@@ -11,13 +11,13 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.masking import mask_urls
-from splitbrain.harness.registry import ALLOW_CODE, NeedsCode, Untrusted
-from splitbrain.harness.store.files import read_plain
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.core.masking import mask_urls
+from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError, Untrusted
+from splitbrain.harness.store.files import read_regular_file
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.words import printable_lines
+from splitbrain.harness.core.util.formatting import escape_lines
 
 NOT_CHECKED = "this is the verdict stored in the folder; it was not checked again"
 
@@ -25,7 +25,7 @@ NOT_CHECKED = "this is the verdict stored in the folder; it was not checked agai
 def read_results(folder: Path) -> Results | None:
     """Return a run's results.json, or None if it is missing, damaged or a symlink."""
     try:
-        return msgspec.json.decode(mask_urls(read_plain(folder / "results.json").decode()), type=Results)
+        return msgspec.json.decode(mask_urls(read_regular_file(folder / "results.json").decode()), type=Results)
     except (ValueError, RecursionError):
         return None
 
@@ -35,23 +35,23 @@ def format_results(results: Results) -> bytes:
     return mask_urls(results.to_json().decode()).encode()
 
 
-def use_stored_verdict(folder: Path, question: Question, refusal: str) -> Results | None:
+def use_stored_verdict(folder: Path, question: CheckRequest, refusal: str) -> Results | None:
     """Return the stored verdict instead of a check that was refused for needing untrusted code, and say so on stderr.
 
     Return None if there is no stored verdict, or the user asked for a check with other options.
     """
-    if ALLOW_CODE not in refusal or question._replace(budget=Question().budget, options=dict(question.options)) != Question(options={}):
+    if ALLOW_CODE not in refusal or question._replace(budget=CheckRequest().budget, options=dict(question.options)) != CheckRequest(options={}):
         return None
     results = read_results(folder)
     if results is None or results.valid is None:
         return None
-    print(printable_lines(f"{folder}: {NOT_CHECKED}, because {refusal}"), file=sys.stderr, flush=True)
+    print(escape_lines(f"{folder}: {NOT_CHECKED}, because {refusal}"), file=sys.stderr, flush=True)
     results.path = str(folder)
     results.notes.insert(0, NOT_CHECKED)
     return results
 
 
-def name_needed_code(folder: Path) -> None:
+def warn_about_untrusted_code(folder: Path) -> None:
     """Print to stderr the untrusted code that checking this run again would execute, if any."""
     from splitbrain.harness.store.plan import read_plan
 
@@ -61,4 +61,4 @@ def name_needed_code(folder: Path) -> None:
         return
     if isinstance(workload, Untrusted):
         hint = f"to check it again, read that code; if you trust it: splitbrain check {folder} {ALLOW_CODE}"
-        print(printable_lines(str(SplitbrainError(NeedsCode([workload]).seen, way_out=hint))), file=sys.stderr, flush=True)
+        print(escape_lines(str(SplitbrainError(UntrustedCodeError([workload]).seen, way_out=hint))), file=sys.stderr, flush=True)

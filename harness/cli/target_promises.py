@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import textwrap
 
-from splitbrain.harness.promise import OBJECTS, Promise
-from splitbrain.harness.target import Target
+from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.target import Target
 
 WIDTH = 120
 INDENT = " " * 6

@@ -13,11 +13,11 @@ import os
 import socket
 import struct
 
-RUN_MARK, NODE_MARK = "SPLITBRAIN_RUN", "SPLITBRAIN_NODE"  # in the environment of each node's processes
+RUN_ENV_VAR, NODE_ENV_VAR = "SPLITBRAIN_RUN", "SPLITBRAIN_NODE"  # in the environment of each node's processes
 SOCK_DIAG, BY_FAMILY, REQUEST = 4, 20, 1  # linux/netlink.h, linux/sock_diag.h
-HEADER, INODE = 16, 84  # length of a message's header; position of the inode in an answer
+HEADER_SIZE, INODE_OFFSET = 16, 84  # length of a message's header; position of the inode in an answer
 ANY_STATE, NO_COOKIE = 0xFFFFFFFF, b"\xff" * 8
-End = tuple[str, int]
+SocketAddress = tuple[str, int]
 
 
 class Callers:
@@ -28,7 +28,7 @@ class Callers:
         self.known: dict[str, str] = {}  # pid -> node of earlier callers, which are tried first
         self.has_inet_diag = False  # once inet_diag has worked, its "no such socket" can be trusted
 
-    def node(self, peer: End, us: End) -> str | None:
+    def node(self, peer: SocketAddress, us: SocketAddress) -> str | None:
         """Return the node whose process owns the socket at `peer` that is connected to `us`.
 
         Return "" if the owner is not a node of this run, and None if the socket is already closed, so that its owner is unknown.
@@ -37,37 +37,37 @@ class Callers:
         others = (name for name in os.listdir("/proc") if name.isdigit() and name not in self.known)
         for pid in [*self.known, *others] if inode else ():
             with contextlib.suppress(OSError):
-                if (environ := _environ(pid)).get(RUN_MARK) == self.run and _owns(pid, inode):
-                    self.known[pid] = environ.get(NODE_MARK, "")
+                if (environ := _environ(pid)).get(RUN_ENV_VAR) == self.run and _owns(pid, inode):
+                    self.known[pid] = environ.get(NODE_ENV_VAR, "")
                     return self.known[pid]
         return "" if inode and self._inode(peer, us) else None  # closed during the search
 
-    def _inode(self, peer: End, us: End) -> int:
-        inode = asked(peer, us)
+    def _inode(self, peer: SocketAddress, us: SocketAddress) -> int:
+        inode = inode_from_inet_diag(peer, us)
         self.has_inet_diag = self.has_inet_diag or bool(inode)
-        return inode if self.has_inet_diag else listed(peer, us)
+        return inode if self.has_inet_diag else inode_from_proc(peer, us)
 
 
-def asked(peer: End, us: End) -> int:
+def inode_from_inet_diag(peer: SocketAddress, us: SocketAddress) -> int:
     """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
     ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
     request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
     with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as netlink:
-        netlink.send(struct.pack("=IHHII", HEADER + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
+        netlink.send(struct.pack("=IHHII", HEADER_SIZE + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
         answer = netlink.recv(4096)
         if struct.unpack_from("=H", answer, 4)[0] == BY_FAMILY:
-            return int(struct.unpack_from("=I", answer, INODE)[0])
+            return int(struct.unpack_from("=I", answer, INODE_OFFSET)[0])
     return 0
 
 
-def listed(peer: End, us: End) -> int:
+def inode_from_proc(peer: SocketAddress, us: SocketAddress) -> int:
     """Return a socket's inode from /proc/self/net/tcp, or 0 if it is not listed."""
     with open("/proc/self/net/tcp") as file:
         _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(us)} ")
     return int(rest.split(maxsplit=7)[6]) if found else 0
 
 
-def _hex(end: End) -> str:
+def _hex(end: SocketAddress) -> str:
     return f"{int.from_bytes(socket.inet_aton(end[0]), 'little'):08X}:{end[1]:04X}"
 
 

@@ -19,9 +19,9 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from splitbrain.harness.cluster import Completed
+from splitbrain.harness.core.protocols.cluster import Completed
 
-HOLD = """read -r a b c d group rest </proc/$$/stat
+KILL_ON_EOF_SCRIPT = """read -r a b c d group rest </proc/$$/stat
 [ "$group" = $$ ] || { echo 'this shell leads no process group, so nobody could end the command' >&2; exit 125; }
 exec 3<&0 </dev/null
 { while read -r line; do :; done; kill -9 0; } <&3 >/dev/null 2>&1 &
@@ -29,18 +29,18 @@ exec 3<&0 </dev/null
 code=$?
 kill -9 $! 2>/dev/null
 exit $code"""
-MOST = 1 << 20  # only the last bytes of each output stream are kept
-LOOK_S = 0.05
-END_S = 3.0
-TOO_LATE = 124
+MAX_OUTPUT_BYTES = 1 << 20  # only the last bytes of each output stream are kept
+POLL_INTERVAL_S = 0.05
+EXIT_TIMEOUT_S = 3.0
+TIMEOUT_EXIT_CODE = 124
 
 
-def held(argv: Sequence[str]) -> list[str]:
+def wrap_kill_on_eof(argv: Sequence[str]) -> list[str]:
     """Wrap the command in a shell that kills it when stdin closes."""
-    return ["/bin/sh", "-c", HOLD, "sh", *argv]
+    return ["/bin/sh", "-c", KILL_ON_EOF_SCRIPT, "sh", *argv]
 
 
-def run_here(
+def run_local_command(
     argv: Sequence[str],
     env: Mapping[str, str],
     limit_s: float,
@@ -55,7 +55,7 @@ def run_here(
     environment = {**os.environ, **env}
     try:
         process = subprocess.Popen(
-            held(argv), env=environment, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, preexec_fn=enter
+            wrap_kill_on_eof(argv), env=environment, stdin=pipe, stdout=pipe, stderr=pipe, start_new_session=True, preexec_fn=enter
         )
     except (OSError, subprocess.SubprocessError) as error:
         return Completed(127, "", str(error))
@@ -66,16 +66,16 @@ def run_here(
         deadline, timed_out = time.monotonic() + limit_s, False
         while True:
             exited = process.poll() is not None  # check before the last read: a background process may keep the pipes open
-            ready = selector.select(LOOK_S if selector.get_map() else 0)
+            ready = selector.select(POLL_INTERVAL_S if selector.get_map() else 0)
             for key, _ in ready:
                 if data := os.read(key.fd, 1 << 16):
-                    output[key.fileobj] = (output[key.fileobj] + data)[-MOST:]
+                    output[key.fileobj] = (output[key.fileobj] + data)[-MAX_OUTPUT_BYTES:]
                 else:
                     selector.unregister(key.fileobj)
             if exited and not ready:
                 break
             if not ready and not selector.get_map():
-                time.sleep(LOOK_S)
+                time.sleep(POLL_INTERVAL_S)
             if not exited and (stop.is_set() or time.monotonic() > deadline):
                 timed_out = True
                 with contextlib.suppress(ProcessLookupError):
@@ -83,7 +83,7 @@ def run_here(
                 process.wait()
     out, err = (data.decode(errors="replace") for data in output.values())
     return (
-        Completed(TOO_LATE, out, f"{err}no end within {limit_s:g} s") if timed_out else Completed(exit_code(process.returncode), out, err)
+        Completed(TIMEOUT_EXIT_CODE, out, f"{err}no end within {limit_s:g} s") if timed_out else Completed(exit_code(process.returncode), out, err)
     )
 
 
@@ -92,7 +92,7 @@ def exit_code(code: int) -> int:
     return code if code >= 0 else 128 - code
 
 
-async def until_cancelled(run: Callable[[threading.Event], Completed]) -> Completed:
+async def run_cancellable(run: Callable[[threading.Event], Completed]) -> Completed:
     """Call `run` in its own thread. If the task is cancelled, set the event that `run` was given and wait for the command to exit."""
     stop, pool = threading.Event(), ThreadPoolExecutor(1, "command")
     running = asyncio.get_running_loop().run_in_executor(pool, run, stop)
@@ -100,7 +100,7 @@ async def until_cancelled(run: Callable[[threading.Event], Completed]) -> Comple
         return await asyncio.shield(running)
     except asyncio.CancelledError:
         stop.set()
-        await asyncio.wait({running}, timeout=END_S)
+        await asyncio.wait({running}, timeout=EXIT_TIMEOUT_S)
         raise
     finally:
         pool.shutdown(wait=False)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, cast
 
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.target import Site, Target
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.protocols.target import Site, Target
 
 
 class NodeVersions:
@@ -29,7 +29,7 @@ class NodeVersions:
         self._now[node] = target
 
 
-class OtherSite:
+class VersionSite:
     """A cluster's site with the programs and files of another version."""
 
     def __init__(self, site: Site, program: Callable[[str], str], file: Callable[[str], str]) -> None:
@@ -40,12 +40,12 @@ class OtherSite:
         return getattr(self._site, name)
 
 
-def other_site(site: Site, program: Callable[[str], str], file: Callable[[str], str] | None = None) -> Site:
+def site_for_version(site: Site, program: Callable[[str], str], file: Callable[[str], str] | None = None) -> Site:
     """Return the site for a service of another version. Without `file`, its files are where the first version's are."""
-    return cast("Site", OtherSite(site, program, file or site.file))
+    return cast("Site", VersionSite(site, program, file or site.file))
 
 
-def offers(target: Target, attached: bool, how: str, ready: Callable[[Target], bool]) -> Sequence[Mechanism]:
+def version_mechanisms(target: Target, attached: bool, how: str, ready: Callable[[Target], bool]) -> Sequence[Mechanism]:
     """Return whether versions and membership can be changed on this cluster.
 
     `ready(other)` tells whether the other version's programs or image exist, and `how` describes the mechanism.

@@ -25,14 +25,14 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from splitbrain.harness.cluster import Say
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.install import install_hint
-from splitbrain.harness.target import Recipe, Wheel
+from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.core.protocols.target import Recipe, Wheel
 
 FETCH_LIMIT_S = 600.0  # long, for slow mirrors, since it is not part of a run
 PROGRAM_FOLDERS = ("usr/bin", "usr/sbin", "bin", "sbin")  # of an unpacked package
-MORE_PATH = ("/usr/sbin", "/sbin")  # servers are there, but often not in a normal user's PATH
+EXTRA_PATH = ("/usr/sbin", "/sbin")  # servers are there, but often not in a normal user's PATH
 PYTHON = "{}.{}".format(*sys.version_info)
 
 
@@ -62,11 +62,11 @@ def wheel_programs(recipe: Recipe, offline: bool, say: Say) -> dict[str, Path]:
     """Return name -> path for the programs in the recipe's wheels, fetching them if needed. Raise SetupError on failure."""
     found: dict[str, Path] = {}
     for wheel in recipe.wheels:
-        folder = _entry("wheels", wheel.requirement)
+        folder = _cache_entry("wheels", wheel.requirement)
         if not folder.is_dir():
             _refuse_offline(offline, f"the wheel {wheel.requirement}")
             say(f"fetching the wheel {wheel.requirement} by pip")
-            _fill(folder, partial(_unzip_wheel, wheel))
+            _create_entry(folder, partial(_unzip_wheel, wheel))
         found |= {name: folder / path for name, path in wheel.binaries.items()}
     return found
 
@@ -75,12 +75,12 @@ def python_packages(recipe: Recipe, offline: bool, say: Say, version: str = PYTH
     """Fetch the recipe's Python packages for this Python version if needed. Return {"PYTHONPATH": their folder}, or {}."""
     if not recipe.packages:
         return {}
-    folder = _entry("python", f"{'+'.join(recipe.packages)}-{version}")
+    folder = _cache_entry("python", f"{'+'.join(recipe.packages)}-{version}")
     if not folder.is_dir():
         named = f"the Python package{'s' * (len(recipe.packages) > 1)} {', '.join(recipe.packages)}"
         _refuse_offline(offline, named)
         say(f"fetching {named} by pip (nothing is installed)")
-        _fill(folder, partial(_unpack_python, recipe.packages, version))
+        _create_entry(folder, partial(_unpack_python, recipe.packages, version))
     return {"PYTHONPATH": str(folder)}
 
 
@@ -97,9 +97,9 @@ def local_programs(recipe: Recipe, offline: bool, say: Say, here: bool = True) -
         found["python3"] = Path(sys.executable)
     for name in recipe.binaries:
         if name not in found:
-            path = _installed(name, recipe.apt) or _unpacked(name, recipe.apt, offline, say, here)
+            path = _find_installed(name, recipe.apt) or _find_unpacked(name, recipe.apt, offline, say, here)
             if path is None:
-                raise _nowhere(name, recipe)
+                raise _program_not_found(name, recipe)
             found[name] = path
     return found
 
@@ -120,16 +120,16 @@ class _Package(NamedTuple):
         return not self.version or fnmatchcase(version, self.version)
 
 
-def _installed(name: str, apt: Sequence[str]) -> Path | None:
+def _find_installed(name: str, apt: Sequence[str]) -> Path | None:
     """Return the installed program if it certainly belongs to a requested package and version, or else None."""
-    path = shutil.which(name, path=os.pathsep.join((os.environ.get("PATH", os.defpath), *MORE_PATH)))
+    path = shutil.which(name, path=os.pathsep.join((os.environ.get("PATH", os.defpath), *EXTRA_PATH)))
     if path is None:
         return None
     packages = [_Package.parse(entry) for entry in apt]
     if not packages or shutil.which("dpkg-query"):
         return Path(path) if not packages or any(_owns(package, path) for package in packages) else None
     wanted = [package.version.rstrip("*") for package in packages if package.version]  # not Debian: ask the program for its version
-    return Path(path) if not wanted or any(_says(path, version) for version in wanted) else None
+    return Path(path) if not wanted or any(_reports_version(path, version) for version in wanted) else None
 
 
 def _owns(package: _Package, path: str) -> bool:
@@ -144,21 +144,21 @@ def _owns(package: _Package, path: str) -> bool:
     )
 
 
-def _says(path: str, version: str) -> bool:
+def _reports_version(path: str, version: str) -> bool:
     result = _run([path, "--version"])
     return re.search(rf"(?<![\d.]){re.escape(version)}(?![\d.]*\d)", result.out + result.err) is not None
 
 
-def _unpacked(name: str, apt: Sequence[str], offline: bool, say: Say, here: bool) -> Path | None:
+def _find_unpacked(name: str, apt: Sequence[str], offline: bool, say: Say, here: bool) -> Path | None:
     """Find a program in the recipe's packages. They are unpacked into one cache folder, since they may link to each other."""
     if not apt or not (shutil.which("apt-get") and shutil.which("dpkg")):
         return None
-    folder = _entry("debian", "+".join(apt))
+    folder = _cache_entry("debian", "+".join(apt))
     if not folder.is_dir():
         named = f"the Debian package{'s' if len(apt) > 1 else ''} {', '.join(apt)}"
         _refuse_offline(offline, named)
         say(f"fetching {named} by apt (nothing is installed)")
-        _fill(folder, partial(_unpack_packages, apt))
+        _create_entry(folder, partial(_unpack_packages, apt))
     for where in PROGRAM_FOLDERS:
         path = folder / where / name
         if path.is_file() and os.access(path, os.X_OK):
@@ -182,17 +182,17 @@ def _unpack_packages(apt: Sequence[str], destination: Path) -> None:
         fetched = sorted(debs.glob("*.deb"))
         if result.code or not fetched:
             raise SetupError(
-                f"apt-get download {' '.join(apt)} failed: {_last_line(result.err or result.out)}",
+                f"apt-get download {' '.join(apt)} failed: {_last_error_line(result.err or result.out)}",
                 "Nothing was installed or started",
                 "check that apt-get update works here and that this machine's Debian has that version, or use --cluster docker",
             )
         for deb in fetched:
             unpacked = _run(["dpkg", "-x", str(deb), str(destination)])
             if unpacked.code:
-                raise SetupError(f"dpkg -x {deb.name} failed: {_last_line(unpacked.err)}", "Nothing was started", "try again")
+                raise SetupError(f"dpkg -x {deb.name} failed: {_last_error_line(unpacked.err)}", "Nothing was started", "try again")
 
 
-def _download(apt: Sequence[str], options: Sequence[str], folder: Path) -> _Ended:
+def _download(apt: Sequence[str], options: Sequence[str], folder: Path) -> _CommandResult:
     """Download the packages and their missing dependencies, which an apt simulation lists."""
     named = {entry.partition("=")[0] for entry in apt}
     simulation = _run(["apt-get", "-q", *options, "--simulate", "--no-install-recommends", "install", *apt])
@@ -234,7 +234,7 @@ def _unzip_wheel(wheel: Wheel, destination: Path) -> None:
         if result.code or not fetched:
             no_pip = "No module named pip" in result.err
             raise SetupError(
-                f"pip download {wheel.requirement} failed: {_last_line(result.err or result.out)}",
+                f"pip download {wheel.requirement} failed: {_last_error_line(result.err or result.out)}",
                 "Nothing was started",
                 install_hint("pip") if no_pip else "check that pip reaches its index (PIP_INDEX_URL, PIP_PROXY), then run again",
             )
@@ -254,7 +254,7 @@ def _unpack_python(packages: Sequence[str], version: str, destination: Path) -> 
     result = _run([sys.executable, "-m", "pip", "install", *platform_options, *options, "--target", str(destination), "--", *packages])
     if result.code:
         raise SetupError(
-            f"the Python packages {', '.join(packages)} cannot be fetched for Python {version}: {_last_line(result.err or result.out)}",
+            f"the Python packages {', '.join(packages)} cannot be fetched for Python {version}: {_last_error_line(result.err or result.out)}",
             "Nothing was started",
             install_hint("pip")
             if "No module named pip" in result.err
@@ -262,12 +262,12 @@ def _unpack_python(packages: Sequence[str], version: str, destination: Path) -> 
         )
 
 
-def _entry(kind: str, text: str) -> Path:
+def _cache_entry(kind: str, text: str) -> Path:
     slug = re.sub(r"[^A-Za-z0-9._+-]+", "_", text)
     return cache_root() / kind / f"{slug}-{platform.machine()}"
 
 
-def _fill(folder: Path, fill: Callable[[Path], None]) -> None:
+def _create_entry(folder: Path, fill: Callable[[Path], None]) -> None:
     """Create a cache entry in a temporary folder and rename it, so that it is never seen incomplete."""
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
@@ -294,13 +294,13 @@ def _scratch(folder: Path) -> Iterator[Path]:
         shutil.rmtree(destination, ignore_errors=True)  # does nothing after the rename
 
 
-class _Ended(NamedTuple):
+class _CommandResult(NamedTuple):
     code: int
     out: str
     err: str
 
 
-def _run(argv: Sequence[str], cwd: Path | None = None, more: Mapping[str, str] = MappingProxyType({})) -> _Ended:
+def _run(argv: Sequence[str], cwd: Path | None = None, more: Mapping[str, str] = MappingProxyType({})) -> _CommandResult:
     """Run a command and wait for it. A missing or hanging command counts as failed, with a readable message."""
     env = {**os.environ, "LC_ALL": "C", "DEBIAN_FRONTEND": "noninteractive", **more}
     try:
@@ -308,13 +308,13 @@ def _run(argv: Sequence[str], cwd: Path | None = None, more: Mapping[str, str] =
             list(argv), cwd=cwd, env=env, capture_output=True, text=True, errors="replace", stdin=subprocess.DEVNULL, timeout=FETCH_LIMIT_S
         )
     except subprocess.TimeoutExpired:
-        return _Ended(124, "", f"it did not end within {FETCH_LIMIT_S:g} s")
+        return _CommandResult(124, "", f"it did not end within {FETCH_LIMIT_S:g} s")
     except OSError as error:
-        return _Ended(127, "", f"it cannot be run: {error}")
-    return _Ended(result.returncode, result.stdout, result.stderr)
+        return _CommandResult(127, "", f"it cannot be run: {error}")
+    return _CommandResult(result.returncode, result.stdout, result.stderr)
 
 
-def _last_line(text: str) -> str:
+def _last_error_line(text: str) -> str:
     """Return the last error line, without the tool's prefix."""
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(("E:", "ERROR:", "dpkg", "Err"))] or lines or ["it printed nothing"]
@@ -330,7 +330,7 @@ def _refuse_offline(offline: bool, what: str) -> None:
         )
 
 
-def _nowhere(name: str, recipe: Recipe) -> SetupError:
+def _program_not_found(name: str, recipe: Recipe) -> SetupError:
     requested = ", ".join(recipe.apt) or "no package"
     return SetupError(
         f"the program {name} ({requested}) is neither in a wheel of the recipe nor in a Debian package of it nor on PATH",

@@ -24,11 +24,11 @@ from collections import Counter
 from typing import Any
 
 from splitbrain.harness.clusters.callers import Callers
-from splitbrain.harness.clusters.relay_streams import Streams
+from splitbrain.harness.clusters.relay_shaping import TrafficShaper
 
 CHUNK = 1 << 16
-WAITING = 64  # per direction of a connection
-PROBE_S = 0.25
+MAX_QUEUED_CHUNKS = 64  # per direction of a connection
+PROBE_TIMEOUT_S = 0.25
 Pair = tuple[str, str]
 
 
@@ -38,7 +38,7 @@ class Relay:
     def __init__(self, run: str) -> None:
         self.callers = Callers(run)
         self.blocked: set[Pair] = set()
-        self.streams = Streams()
+        self.streams = TrafficShaper()
         self.connections: dict[int, tuple[set[str], tuple[asyncio.StreamWriter, ...]]] = {}  # connections between nodes
         # Keep these tasks alive: asyncio holds no reference to one that waits on a half-closed connection.
         self.tasks: dict[int, asyncio.Task[None] | None] = {}
@@ -126,7 +126,7 @@ class Relay:
 
     async def _pump(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
         """Copy one direction of a connection, queueing the bytes until they are due."""
-        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(WAITING)
+        queue: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(MAX_QUEUED_CHUNKS)
         sender = asyncio.ensure_future(self._send(queue, writer, pair, counted))
         try:
             last = 0.0
@@ -184,7 +184,7 @@ class Relay:
         before, self.changed = self.changed, asyncio.Event()
         before.set()
 
-    async def probe(self, source: str, destination: str, size: int = 0, limit_s: float = PROBE_S) -> float | None:
+    async def probe(self, source: str, destination: str, size: int = 0, limit_s: float = PROBE_TIMEOUT_S) -> float | None:
         """Return the seconds that a message of this size takes from `source` through the destination's relay, or None on a timeout."""
         self.serial += 1
         probe_id = b"%d" % self.serial
@@ -213,7 +213,7 @@ async def serve() -> None:
         command = json.loads(line)
         answer: dict[str, Any] = {"id": command["id"]}
         try:
-            answer["ok"] = await _do(relay, command)
+            answer["ok"] = await _execute(relay, command)
         except OSError as error:
             answer["error"] = str(error)
         sys.stdout.write(json.dumps(answer) + "\n")
@@ -221,7 +221,7 @@ async def serve() -> None:
     os._exit(0)  # at once, without closing connections properly
 
 
-async def _do(relay: Relay, command: dict[str, Any]) -> Any:
+async def _execute(relay: Relay, command: dict[str, Any]) -> Any:
     if command["do"] == "open":
         await relay.open(command["nodes"])
     elif command["do"] == "cut":

@@ -20,11 +20,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.clusters.local.bubble import CLONE_NEWNET, call, die_with_parent, libc
-from splitbrain.harness.masking import mask_bytes
-from splitbrain.harness.naming import SAID
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, call_libc, die_with_parent, libc
+from splitbrain.harness.core.masking import mask_bytes
+from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
+from splitbrain.harness.core.util.formatting import escape_line
 
 KILL_LIMIT_S = 10.0
 LAST_LINES = 3
@@ -43,7 +43,7 @@ class ServiceProcess:
         def prepare_child() -> None:
             die_with_parent(parent)
             if netns:
-                enter(netns)
+                enter_netns(netns)
 
         self.netns, self.on_exit = netns, on_exit
         self.expected = False
@@ -86,9 +86,9 @@ class ServiceProcess:
     async def kill(self) -> None:
         """Send SIGKILL to the node's processes until none is left. Raise TimeoutError if one does not die."""
         self.expect_exit()
-        limit_s = stretch(KILL_LIMIT_S)
+        limit_s = scale_limit(KILL_LIMIT_S)
         deadline = time.monotonic() + limit_s
-        while pids := [*members(self.pid, self.netns), *([self.pid] if self.exit_code is None else [])]:
+        while pids := [*node_processes(self.pid, self.netns), *([self.pid] if self.exit_code is None else [])]:
             for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
@@ -115,8 +115,8 @@ class ServiceProcess:
     @property
     def last_output(self) -> str:
         """The last lines of output, formatted to be appended to a message, or "" if there are none."""
-        lines = [printable(line.decode(errors="replace")) for line in self._log.last if line.strip()]
-        return f"; {SAID}{' | '.join(lines)}" if lines else ""
+        lines = [escape_line(line.decode(errors="replace")) for line in self._log.last if line.strip()]
+        return f"; {LAST_OUTPUT_MARKER}{' | '.join(lines)}" if lines else ""
 
     def close(self) -> None:
         """Stop reading output at the end of the run."""
@@ -142,14 +142,14 @@ def open_exit_fd(pid: int) -> int:
     return reading
 
 
-def enter(netns: str) -> None:
+def enter_netns(netns: str) -> None:
     """Move this process into a network namespace given by path."""
     fd = os.open(netns, os.O_RDONLY)
-    call("setns", fd, CLONE_NEWNET)
+    call_libc("setns", fd, CLONE_NEWNET)
     os.close(fd)
 
 
-def members(pid: int, netns: str) -> list[int]:
+def node_processes(pid: int, netns: str) -> list[int]:
     """Return a node's live processes: those in its network namespace, or without one, the descendants of its service."""
     all_pids = [int(name) for name in os.listdir("/proc") if name.isdigit()]
     if netns:

@@ -11,8 +11,8 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-FOLDER = "data"  # the node's folder on its volume
-MEND = "splitbrain doctor"
+DATA_FOLDER = "data"  # the node's folder on its volume
+HINT = "splitbrain doctor"
 
 
 def make_arguments(run_id: str, nodes: Mapping[str, Mapping[str, str]], autoclear: bool, alone: bool = False) -> list[str]:
@@ -35,11 +35,11 @@ def image_name(run_id: str, node: str) -> str:
     return f"splitbrain-{run_id}-{node}.img"
 
 
-def answer(code: int, out: str, err: str) -> dict[str, Any]:
+def parse_volume_report(code: int, out: str, err: str) -> dict[str, Any]:
     """Parse the agent's output into {"works": True, "fs", "devices": {node: path}} or {"works": False, "why", "mend"}."""
     try:
         found: dict[str, Any] = json.loads(out)
     except ValueError:
         last = (err or out).strip().rpartition("\n")[2][-200:]
-        return {"works": False, "why": f"separate file systems for nodes could not be created: {last or f'exit code {code}'}", "mend": MEND}
+        return {"works": False, "why": f"separate file systems for nodes could not be created: {last or f'exit code {code}'}", "mend": HINT}
     return found

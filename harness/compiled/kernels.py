@@ -37,13 +37,13 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.compiled.machine_code import Code, Gives, array_at, linked
-from splitbrain.harness.compiled.source import Source, callees
+from splitbrain.harness.compiled.machine_code import MachineCode, ResultType, wrap_array, link_code
+from splitbrain.harness.compiled.source import KernelSource, iter_used_globals
 
-__all__ = ["Kernel", "announce", "callees", "is_cold", "njit"]
+__all__ = ["Kernel", "announce_compilation", "iter_used_globals", "is_cold", "njit"]
 
 
-def _folders() -> list[Path]:
+def _list_cache_folders() -> list[Path]:
     """Return the cache folders: one beside this file, and one in the user's cache."""
     own, base = Path(__file__).parent / "__pycache__" / "kernels", os.environ.get("XDG_CACHE_HOME")
     try:
@@ -52,7 +52,7 @@ def _folders() -> list[Path]:
         return [own]
 
 
-def _writable(folder: Path) -> bool:
+def _ensure_writable(folder: Path) -> bool:
     try:
         folder.mkdir(parents=True, exist_ok=True)
     except OSError:
@@ -60,10 +60,10 @@ def _writable(folder: Path) -> bool:
     return os.access(folder, os.W_OK)
 
 
-FOLDERS = _folders()
-_making = threading.RLock()  # re-entrant, since compiling a kernel may call others
-KEPT = next(filter(_writable, FOLDERS), None)  # the folder for newly compiled code
-if KEPT is None:
+CACHE_FOLDERS = _list_cache_folders()
+_compile_lock = threading.RLock()  # re-entrant, since compiling a kernel may call others
+WRITABLE_CACHE = next(filter(_ensure_writable, CACHE_FOLDERS), None)  # the folder for newly compiled code
+if WRITABLE_CACHE is None:
     raise RuntimeError("no folder for compiled code is writable")
 
 
@@ -74,14 +74,14 @@ def njit(**options: Any) -> Callable[[Callable[..., Any]], Any]:
     return lambda function: Kernel(function, options)
 
 
-class Kernel(Source):
+class Kernel(KernelSource):
     """A function that runs as machine code, which is loaded or compiled at the first call with each signature."""
 
     def __init__(self, function: Callable[..., Any], options: dict[str, Any]) -> None:
         super().__init__(function, options)
         self.__doc__, self.__name__, self.__module__ = function.__doc__, function.__name__, function.__module__
         self._loaded: dict[str, tuple[Any, Any]] = {}  # signature -> (entry function, result type)
-        self._cached: dict[str, Code] | None = None
+        self._cached: dict[str, MachineCode] | None = None
 
     @property
     def signatures(self) -> list[str]:
@@ -91,14 +91,14 @@ class Kernel(Source):
     def __call__(self, *arguments: Any) -> Any:
         """Run the kernel. Raise MemoryError if it cannot allocate, and OverflowError or TypeError for an unsupported argument."""
         slots, copies = list[int](), list[tuple[Any, Any]]()
-        signature = " ".join([_describe(argument, slots, copies) for argument in arguments])
+        signature = " ".join([_pack_argument(argument, slots, copies) for argument in arguments])
         if signature not in self._loaded:
-            with _making:  # two threads may need it at once
+            with _compile_lock:  # two threads may need it at once
                 if signature not in self._loaded:
                     self._load_or_compile(signature)
         entry, result_type = self._loaded[signature]
         # The result is written over the arguments and may need more slots.
-        slots += [0] * (_width(result_type) - len(slots))
+        slots += [0] * (_count_slots(result_type) - len(slots))
         block = array("q", slots)  # raises OverflowError for numbers beyond 64 bits
         unused = ctypes.c_int64()
         if entry(ctypes.addressof(unused), ctypes.addressof(unused), block.buffer_info()[0]):  # the only possible failure in a kernel
@@ -107,42 +107,42 @@ class Kernel(Source):
         for original, copy in copies:
             if original.flags.writeable:
                 original[...] = copy
-        return _result(result_type, iter(block), arguments)
+        return _unpack_result(result_type, iter(block), arguments)
 
     def _load_or_compile(self, signature: str) -> None:
         """Link the code for a signature, from the cache if possible and otherwise by compiling it."""
         cached, name = self.read_cache(), f"{self.__module__}.{self.__name__}.{signature}"
         if signature in cached:
             try:
-                self._loaded[signature] = linked(name, cached[signature]), cached[signature].gives
+                self._loaded[signature] = link_code(name, cached[signature]), cached[signature].gives
                 return
             except RuntimeError:  # a damaged cache file
                 name += " again"
-        from splitbrain.harness.compiled.compiling import compiled
+        from splitbrain.harness.compiled.compiler import compile_kernel
 
-        cached[signature] = compiled(self, signature)
+        cached[signature] = compile_kernel(self, signature)
         self._write_cache(cached)
-        self._loaded[signature] = linked(name, cached[signature]), cached[signature].gives
+        self._loaded[signature] = link_code(name, cached[signature]), cached[signature].gives
 
-    def read_cache(self) -> dict[str, Code]:
+    def read_cache(self) -> dict[str, MachineCode]:
         """Return the cached code of this kernel by signature."""
         if self._cached is None:
-            cached: dict[str, Code] = {}
-            for folder in FOLDERS[::-1]:
+            cached: dict[str, MachineCode] = {}
+            for folder in CACHE_FOLDERS[::-1]:
                 with suppress(OSError, msgspec.MsgspecError):  # missing or damaged files are compiled again
-                    cached |= msgspec.msgpack.decode((folder / self._file_name()).read_bytes(), type=dict[str, Code])
+                    cached |= msgspec.msgpack.decode((folder / self._file_name()).read_bytes(), type=dict[str, MachineCode])
             self._cached = cached
         return self._cached
 
-    def _write_cache(self, cached: dict[str, Code]) -> None:
+    def _write_cache(self, cached: dict[str, MachineCode]) -> None:
         """Write the kernel's cache file, and delete those of older versions of its source."""
-        assert KEPT is not None
-        path, new = KEPT / self._file_name(), KEPT / f"{self._file_name()}.{os.getpid()}"
+        assert WRITABLE_CACHE is not None
+        path, new = WRITABLE_CACHE / self._file_name(), WRITABLE_CACHE / f"{self._file_name()}.{os.getpid()}"
         try:
             # Write and rename, so that other processes never read a partial file.
             new.write_bytes(msgspec.msgpack.encode(cached))
             os.replace(new, path)
-            for old in KEPT.glob(f"{self._file_prefix()}.*.kernel"):  # from older source
+            for old in WRITABLE_CACHE.glob(f"{self._file_prefix()}.*.kernel"):  # from older source
                 if old != path:
                     old.unlink(missing_ok=True)
         except OSError:  # a full disk: it is compiled again next time
@@ -152,11 +152,11 @@ class Kernel(Source):
         return f"{self.__module__}.{self.__name__}.{sys.implementation.cache_tag}"
 
     def _file_name(self) -> str:
-        return f"{self._file_prefix()}.{_digest(self)}.kernel"
+        return f"{self._file_prefix()}.{_hash_kernel(self)}.kernel"
 
 
 @cache
-def _digest(kernel: Kernel) -> str:
+def _hash_kernel(kernel: Kernel) -> str:
     """Hash all that the machine code depends on: the function and its callees, constants, options, the CPU and the LLVM binding."""
     import llvmlite
     from llvmlite import binding
@@ -178,7 +178,7 @@ def _digest(kernel: Kernel) -> str:
         # Bytecode is hashed without line numbers, so comments and moved functions do not force a new compilation.
         for part in (code, *(inner for inner in code.co_consts if isinstance(inner, CodeType))):
             hashed.update(part.co_code + repr([const for const in part.co_consts if not isinstance(const, CodeType)]).encode())
-        for name, value in callees(code, function.__globals__):
+        for name, value in iter_used_globals(code, function.__globals__):
             if isinstance(value, Kernel | FunctionType):
                 hashed.update(name.encode())
                 stack.append(value)
@@ -191,7 +191,7 @@ def _digest(kernel: Kernel) -> str:
 _kinds: dict[type, str] = {}
 
 
-def _kind(type_: type) -> str:
+def _classify_type(type_: type) -> str:
     """Return "b" (boolean), "i" (integer), "(" (tuple) or "a" (array) for an argument type. Raise TypeError for any other."""
     if type_ not in _kinds:
         import numpy as np
@@ -204,12 +204,12 @@ def _kind(type_: type) -> str:
     return _kinds[type_]
 
 
-def _describe(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) -> str:
+def _pack_argument(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) -> str:
     """Append an argument to the slots and return its part of the signature.
 
     A non-contiguous array is copied, and (original, copy) is appended to `copies`.
     """
-    kind = _kind(type(argument))
+    kind = _classify_type(type(argument))
     if kind == "a":
         if not argument.flags.c_contiguous:
             copies.append((argument, argument.copy(order="C")))
@@ -217,27 +217,27 @@ def _describe(argument: Any, slots: list[int], copies: list[tuple[Any, Any]]) ->
         slots += (argument.ctypes.data, *argument.shape)
         return f"{argument.dtype.str}:{argument.ndim}"
     if kind == "(":
-        return f"( {' '.join([_describe(one, slots, copies) for one in argument])} )"
+        return f"( {' '.join([_pack_argument(one, slots, copies) for one in argument])} )"
     slots.append(int(argument))
     return kind
 
 
-def _width(result_type: Gives) -> int:
+def _count_slots(result_type: ResultType) -> int:
     """Return the number of slots that a result of this type takes."""
     if isinstance(result_type, str):
         return 2 + int(result_type.partition(":")[2]) if ":" in result_type else 1
-    return sum(map(_width, result_type))
+    return sum(map(_count_slots, result_type))
 
 
-def _result(result_type: Gives, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
+def _unpack_result(result_type: ResultType, slots: Iterator[int], arguments: tuple[Any, ...]) -> Any:
     """Read a result of this type from the slots."""
     if not isinstance(result_type, str):
-        return tuple([_result(one, slots, arguments) for one in result_type])
+        return tuple([_unpack_result(one, slots, arguments) for one in result_type])
     if ":" in result_type:
         dtype, _, dimensions = result_type.partition(":")
         owner, address = next(slots), next(slots)
         shape = tuple([next(slots) for _ in range(int(dimensions))])
-        return array_at(dtype, owner, address, shape, arguments)
+        return wrap_array(dtype, owner, address, shape, arguments)
     value = next(slots)
     return {"i": value, "b": bool(value), "n": None}[result_type]
 
@@ -247,7 +247,7 @@ def is_cold(kernel: Any) -> bool:
     return isinstance(kernel, Kernel) and not kernel.read_cache()
 
 
-def announce(kernel: Any, what: str) -> bool:
+def announce_compilation(kernel: Any, what: str) -> bool:
     """Print a notice on stderr if `kernel` must be compiled first, and return whether so. Pass the last kernel that `what` needs."""
     cold = is_cold(kernel)
     if cold:

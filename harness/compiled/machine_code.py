@@ -24,10 +24,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 if TYPE_CHECKING:
     import numpy as np
 
-Gives = Any  # a string, or a list of result types; see MachineCode
+ResultType = Any  # a string, or a list of result types; see MachineCode
 
 
-class Code(NamedTuple):
+class MachineCode(NamedTuple):
     """A kernel's machine code for one signature.
 
     symbol  the name of the entry function
@@ -36,11 +36,11 @@ class Code(NamedTuple):
     """
 
     symbol: str
-    gives: Gives
+    gives: ResultType
     image: bytes
 
 
-def array_at(dtype: str, owner: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
+def wrap_array(dtype: str, owner: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
     """Return the array that a kernel returned, without copying it.
 
     `owner` is the address of its allocation header, which is released with the array; or 0 if the array is a view of an argument.
@@ -180,18 +180,18 @@ end:
   ret void
 }
 """
-_SERVED = (
+_RUNTIME_SYMBOLS = (
     "NRT_Allocate", "NRT_Free", "NRT_MemInfo_alloc", "NRT_MemInfo_alloc_aligned", "NRT_MemInfo_call_dtor", "NRT_MemInfo_new_varsize_dtor",
     "NRT_MemInfo_varsize_realloc",
 )  # fmt: skip
 _POINTER = ctypes.c_void_p
 # CFUNCTYPE releases the GIL during the call, like numba's `nogil`. That is safe because kernels never call into Python.
 _ENTRY = ctypes.CFUNCTYPE(ctypes.c_int32, _POINTER, _POINTER, _POINTER)
-_links: list[Any] = []  # code stays loaded as long as LLVM's trackers live
+_trackers: list[Any] = []  # code stays loaded as long as LLVM's trackers live
 
 
 @cache
-def _linker() -> Any:
+def _get_linker() -> Any:
     from llvmlite import binding
 
     binding.initialize_native_target()
@@ -200,25 +200,25 @@ def _linker() -> Any:
 
 
 @cache
-def _runtime() -> dict[str, int]:
+def _link_runtime() -> dict[str, int]:
     """Compile and link `_RUNTIME`, and return the addresses of its functions by name."""
     from llvmlite import binding
 
     # From LLVM 15 on, pointers are untyped.
     text = _RUNTIME if binding.llvm_version_info < (15,) else _RUNTIME.replace("i64*", "ptr")
     library = binding.JITLibraryBuilder().add_ir(text).add_current_process()
-    for name in _SERVED:
+    for name in _RUNTIME_SYMBOLS:
         library.export_symbol(name)
-    tracker = library.link(_linker(), "runtime")
-    _links.append(tracker)
-    return {name: tracker[name] for name in _SERVED}
+    tracker = library.link(_get_linker(), "runtime")
+    _trackers.append(tracker)
+    return {name: tracker[name] for name in _RUNTIME_SYMBOLS}
 
 
 def _free(owner: int) -> None:
-    ctypes.PYFUNCTYPE(None, ctypes.c_int64)(_runtime()["NRT_MemInfo_call_dtor"])(owner)
+    ctypes.PYFUNCTYPE(None, ctypes.c_int64)(_link_runtime()["NRT_MemInfo_call_dtor"])(owner)
 
 
-def linked(name: str, code: Code) -> Any:
+def link_code(name: str, code: MachineCode) -> Any:
     """Link the code and return its entry function, which takes three addresses (result, exception, slots) and returns 0 on success.
 
     Raise RuntimeError if the code cannot be linked.
@@ -226,8 +226,8 @@ def linked(name: str, code: Code) -> Any:
     from llvmlite import binding
 
     library = binding.JITLibraryBuilder().add_object_img(code.image).add_current_process().export_symbol(code.symbol)
-    for symbol, address in _runtime().items():
+    for symbol, address in _link_runtime().items():
         library.import_symbol(symbol, address)
-    tracker = library.link(_linker(), f"{name} {len(_links)}")  # names must be unique
-    _links.append(tracker)
+    tracker = library.link(_get_linker(), f"{name} {len(_trackers)}")  # names must be unique
+    _trackers.append(tracker)
     return _ENTRY(tracker[code.symbol])

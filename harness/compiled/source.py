@@ -10,7 +10,7 @@ from types import CodeType, FunctionType, ModuleType
 from typing import Any
 
 
-class Source:
+class KernelSource:
     """A function and numba's options for it."""
 
     def __init__(self, function: Callable[..., Any], options: dict[str, Any]) -> None:
@@ -18,7 +18,7 @@ class Source:
         self.function, self.options = function, options
 
 
-def callees(code: CodeType, names: dict[str, Any]) -> Iterator[tuple[str, Any]]:
+def iter_used_globals(code: CodeType, names: dict[str, Any]) -> Iterator[tuple[str, Any]]:
     """Yield (name, value) for the kernels, functions and constants among `names` that the code uses. Skip modules."""
     inner = [one for one in code.co_consts if isinstance(one, CodeType)]
     for name in sorted({name for one in (code, *inner) for name in one.co_names}):

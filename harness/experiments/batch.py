@@ -24,16 +24,16 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 
 SLACK_S = 240.0  # in addition to the plan's times: cluster up and down, heal, settle, checkers
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-TWICE_S = 0.5  # signals this close together count as one: coreutils' `timeout` signals a command and then its group
+SIGNAL_DEBOUNCE_S = 0.5  # signals this close together count as one: coreutils' `timeout` signals a command and then its group
 
 
-class Ended(NamedTuple):
+class ChildResult(NamedTuple):
     """The result of one child run. If it has no verdict, `results` is {} and `says` holds the reason."""
 
     exit_code: int
@@ -46,7 +46,7 @@ class Ended(NamedTuple):
         return Path(self.results["path"]) if self.results else None
 
 
-def first_violation_s(ended: Ended) -> float | None:
+def find_first_violation_s(ended: ChildResult) -> float | None:
     """Return the seconds from the start of the load to the first reported violation, or None if there is none."""
     example = ended.results.get("example")
     if not example or ended.folder is None:
@@ -55,7 +55,7 @@ def first_violation_s(ended: Ended) -> float | None:
     return round(float(example["between_s"][1]) - began, 1)
 
 
-class _Runs:
+class _ChildProcesses:
     """The running child processes, started by any thread."""
 
     def __init__(self) -> None:
@@ -86,36 +86,36 @@ class _Runs:
                 child.terminate()  # always SIGTERM: SIGHUP would kill a run without healing
 
 
-_runs = _Runs()
-_elsewhere: Callable[[Sequence[str], float], Ended] | None = None
+_children = _ChildProcesses()
+_remote_runner: Callable[[Sequence[str], float], ChildResult] | None = None
 
 
-def is_over() -> bool:
+def is_stopping() -> bool:
     """Return whether the series is being stopped."""
-    return _runs.stopping
+    return _children.stopping
 
 
 @contextlib.contextmanager
-def elsewhere(run: Callable[[Sequence[str], float], Ended]) -> Iterator[None]:
+def use_runner(run: Callable[[Sequence[str], float], ChildResult]) -> Iterator[None]:
     """Execute runs with `run` instead of local child processes while the context is active. Used for Dask clusters."""
-    global _elsewhere
-    _elsewhere = run
+    global _remote_runner
+    _remote_runner = run
     try:
         yield
     finally:
-        _elsewhere = None
+        _remote_runner = None
 
 
 @contextlib.contextmanager
-def ended_together() -> Iterator[None]:
+def forward_signals() -> Iterator[None]:
     """Make termination signals stop all child runs and then raise KeyboardInterrupt. Use only in the main thread."""
     last_s = -math.inf
 
     def pass_on(_number: int, _frame: object) -> None:
         nonlocal last_s
         before_s, last_s = last_s, time.monotonic()
-        if last_s - before_s > TWICE_S:
-            _runs.stop_all()
+        if last_s - before_s > SIGNAL_DEBOUNCE_S:
+            _children.stop_all()
             raise KeyboardInterrupt
 
     handled = [number for number in SIGNALS if signal.getsignal(number) is not signal.SIG_IGN]  # keeps signals ignored under nohup or `&`
@@ -125,10 +125,10 @@ def ended_together() -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
-        _runs.stopping = False
+        _children.stopping = False
 
 
-def run_apart(plan: Plan, html: bool = True) -> Ended:
+def run_in_subprocess(plan: Plan, html: bool = True) -> ChildResult:
     """Run a plan in a child process. A run that exceeds its deadline is healed, stopped and reported.
 
     Outside the main thread, call this within `forward_signals`. `html` also writes report.html, which takes a quarter of a short run's CPU
@@ -137,49 +137,49 @@ def run_apart(plan: Plan, html: bool = True) -> Ended:
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as scratch:
         path = Path(scratch) / "plan.toml"
         write_plan(plan, path)
-        return run_line([str(path), *([] if html else ["--no-html"])], plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
+        return run_arguments([str(path), *([] if html else ["--no-html"])], plan.healthy + plan.time_limit + plan.check_timeout + SLACK_S)
 
 
-def run_line(words: Sequence[str], limit_s: float, cwd: str | None = None) -> Ended:
+def run_arguments(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
     """Execute `splitbrain run WORDS` in the folder `cwd`, locally or through the runner set by `use_runner`."""
-    if _elsewhere is not None:
-        return _elsewhere(words, limit_s)
+    if _remote_runner is not None:
+        return _remote_runner(words, limit_s)
     if threading.current_thread() is threading.main_thread():
         # Use a helper thread. In the main thread, a signal handled between starting and registering the child would miss it.
-        with ended_together(), ThreadPoolExecutor(1) as pool:
-            return pool.submit(run_line, words, limit_s, cwd).result()
+        with forward_signals(), ThreadPoolExecutor(1) as pool:
+            return pool.submit(run_arguments, words, limit_s, cwd).result()
     return run_child(words, limit_s, cwd)
 
 
-def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> Ended:
+def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
     """Execute `splitbrain run WORDS` on this machine. Must not be called in the main thread."""
-    child = _runs.start([sys.executable, "-P", "-m", "splitbrain", "run", *words, "--quiet", "--json"], cwd)
+    child = _children.start([sys.executable, "-P", "-m", "splitbrain", "run", *words, "--quiet", "--json"], cwd)
     if child is None:
-        return Ended(EXIT_INTERRUPTED, {}, "interrupted before it began")
+        return ChildResult(EXIT_INTERRUPTED, {}, "interrupted before it began")
     try:
         out, err = child.communicate(timeout=limit_s)
     except subprocess.TimeoutExpired:
         child.terminate()
         child.communicate()
         # its exit code says interrupted, but the user did not interrupt it
-        return Ended(EXIT_UNKNOWN, {}, f"the run did not end within {limit_s:g} s")
+        return ChildResult(EXIT_UNKNOWN, {}, f"the run did not end within {limit_s:g} s")
     finally:
-        _runs.unregister(child)
+        _children.unregister(child)
     lines = out.strip().splitlines()
     try:
         results = msgspec.json.decode(lines[-1]) if lines else {}
     except msgspec.DecodeError:
         results = {}
     signalled = [f"the run was ended by signal {-child.returncode}"] if child.returncode < 0 else []
-    return Ended(_exit_code(child.returncode), results, "\n".join([*err.strip().splitlines(), *signalled][-3:]))
+    return ChildResult(_to_exit_code(child.returncode), results, "\n".join([*err.strip().splitlines(), *signalled][-3:]))
 
 
-def _exit_code(code: int) -> int:
+def _to_exit_code(code: int) -> int:
     """Convert a child's return code to a run's exit code. It is negative if a signal arrived before the child installed its handler."""
     return code if code >= 0 else EXIT_INTERRUPTED if -code in SIGNALS else EXIT_INTERNAL
 
 
-def overlaid(plan: Mapping[str, Any], other: Mapping[str, Any]) -> dict[str, Any]:
+def merge_plans(plan: Mapping[str, Any], other: Mapping[str, Any]) -> dict[str, Any]:
     """Merge `other` over a plan's mapping. Nested tables are merged one level deep."""
     merged = dict(plan)
     for key, value in other.items():

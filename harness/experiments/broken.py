@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import declared_options
-from splitbrain.harness.target_loading import target_class
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.target_loading import load_target_class
 
-TARGET = '''"""{target} with one line of {file} changed, written by `splitbrain matrix`: its anomaly must come back."""
+TARGET_TEMPLATE = '''"""{target} with one line of {file} changed, written by `splitbrain matrix`: its anomaly must come back."""
 
 from pathlib import Path
 
-from splitbrain.harness.setup import target_class
+from splitbrain.harness.store.resolve import target_class
 
 NODE = Path(__file__).parent / "node"
 
@@ -31,7 +31,7 @@ class Broken(target_class({target!r})):
 '''
 
 
-def changed(text: str, line: str, into: str, where: str) -> str:
+def replace_line(text: str, line: str, into: str, where: str) -> str:
     """Return the text with one line replaced, keeping its indentation. Raise UsageError unless the line occurs exactly once."""
     lines = text.split("\n")
     found = [number for number, each in enumerate(lines) if each.strip() == line]
@@ -45,23 +45,23 @@ def changed(text: str, line: str, into: str, where: str) -> str:
     return "\n".join(lines)
 
 
-def broken_target(target: str, file: str, line: str, into: str, folder: Path) -> str:
+def write_broken_target(target: str, file: str, line: str, into: str, folder: Path) -> str:
     """Write the mutated target into `folder` and return its name for use in a plan."""
-    cls = target_class(target)
-    recipe = cls(read_options(declared_options(cls), {}, f"target {target}")).recipe()
+    cls = load_target_class(target)
+    recipe = cls(read_options(get_declared_options(cls), {}, f"target {target}")).recipe()
     files = {} if recipe is None else recipe.files
     if file not in files:
         raise UsageError(f"{target} ships no file {file!r}", way_out=f"its files: {', '.join(sorted(files)) or 'none'}")
     (folder / "node").mkdir(parents=True, exist_ok=True)
     for name, path in files.items():
         text = path.read_text()
-        _put(folder / "node" / name, changed(text, line, into, name) if name == file else text)
+        _write_if_changed(folder / "node" / name, replace_line(text, line, into, name) if name == file else text)
     path = folder / f"{target}.py"
-    _put(path, TARGET.format(target=target, file=file))
+    _write_if_changed(path, TARGET_TEMPLATE.format(target=target, file=file))
     return f"{path.resolve()}:Broken"
 
 
-def _put(path: Path, text: str) -> None:
+def _write_if_changed(path: Path, text: str) -> None:
     """Write the file only if its content differs: the nodes of another seed's run may be reading it."""
     if not path.is_file() or path.read_text() != text:
         path.write_text(text)

@@ -20,8 +20,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments.specs import Spec, Step, elements
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.specs import Spec, Step, split_elements
 from splitbrain.harness.store.plan import Plan, plan_from_mapping
 from splitbrain.harness.store.toml_file import load_toml
 
@@ -59,10 +59,10 @@ def read_replay(spec: Spec) -> Replay:
         raise UsageError(f"{path}: {error}", way_out="docs/specs.md describes this table") from error
 
 
-def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table], store: str) -> Plan:
+def build_replay_plan(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table], store: str) -> Plan:
     """Build the plan of a run that executes these steps, with the target's options set from the spec's constants."""
-    nodes = _nodes(replay, constants)
-    filled = _Filling(constants, nodes).fill(replay.plan)
+    nodes = _map_nodes(replay, constants)
+    filled = _Substitution(constants, nodes).fill(replay.plan)
     clients = {step["client"] for step in steps if "client" in step}
     overrides = {
         "nodes": len(nodes),
@@ -75,16 +75,16 @@ def plan_of(replay: Replay, constants: Mapping[str, str], steps: Sequence[Table]
     return plan_from_mapping({**filled, **overrides}, "the spec's table")
 
 
-def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[dict[str, Any]]:
+def convert_counterexample(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[dict[str, Any]]:
     """Return the steps for the counterexample's actions, in order. Raise UsageError for an action that is not in the table."""
-    nodes, steps = _nodes(replay, constants), list[dict[str, Any]]()
-    steps += _framing(replay.before, constants, nodes)
-    for step, label in zip(counterexample[1:], labels(replay, constants, counterexample), strict=True):
+    nodes, steps = _map_nodes(replay, constants), list[dict[str, Any]]()
+    steps += _expand_fixed_steps(replay.before, constants, nodes)
+    for step, label in zip(counterexample[1:], list_action_labels(replay, constants, counterexample), strict=True):
         if step.action not in replay.steps:
             raise UsageError(f"the table has no row for {step.action}", way_out=f"it has {', '.join(replay.steps)}; add a row")
-        substitution = _Filling({**constants, **step.state, **step.arguments}, nodes)
+        substitution = _Substitution({**constants, **step.state, **step.arguments}, nodes)
         steps += [{"action": label, **substitution.fill(each)} for each in replay.steps[step.action]]
-    steps += _framing(replay.after, constants, nodes)
+    steps += _expand_fixed_steps(replay.after, constants, nodes)
     node_of_client: dict[str, str] = {}
     for each in steps:
         if each["do"] == "call":
@@ -92,27 +92,27 @@ def convert(replay: Replay, constants: Mapping[str, str], counterexample: Sequen
     return steps
 
 
-def labels(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[str]:
+def list_action_labels(replay: Replay, constants: Mapping[str, str], counterexample: Sequence[Step]) -> list[str]:
     """Return the counterexample's actions, with model values replaced by the cluster's node names."""
-    substitution = _Filling(constants, _nodes(replay, constants))
+    substitution = _Substitution(constants, _map_nodes(replay, constants))
     return [substitution.rename_nodes(step.label) for step in counterexample[1:]]
 
 
-def _nodes(replay: Replay, constants: Mapping[str, str]) -> dict[str, str]:
+def _map_nodes(replay: Replay, constants: Mapping[str, str]) -> dict[str, str]:
     """Map each node of the model to a node of the cluster."""
-    return {name: f"n{number}" for number, name in enumerate(elements(constants[replay.nodes]), 1)}
+    return {name: f"n{number}" for number, name in enumerate(split_elements(constants[replay.nodes]), 1)}
 
 
-def _framing(tables: Sequence[Table], constants: Mapping[str, str], nodes: Mapping[str, str]) -> list[dict[str, Any]]:
+def _expand_fixed_steps(tables: Sequence[Table], constants: Mapping[str, str], nodes: Mapping[str, str]) -> list[dict[str, Any]]:
     """Fill in the `before` or `after` steps, repeating those that contain `{node}` for each node."""
     steps = []
     for table in tables:
         each = nodes if "{node}" in str(table) else ["n1"]
-        steps += [_Filling({**constants, "node": node}, nodes).fill(table) for node in each]
+        steps += [_Substitution({**constants, "node": node}, nodes).fill(table) for node in each]
     return steps
 
 
-class _Filling:
+class _Substitution:
     """Substitutes the model's values for the placeholders in a replay table."""
 
     def __init__(self, known: Mapping[str, str], nodes: Mapping[str, str]) -> None:
@@ -147,7 +147,7 @@ class _Filling:
     def _parse_value(self, text: str) -> Any:
         """Convert TLA+ text to a Python value."""
         if text.startswith(("{", "<<")):
-            return [self._parse_value(each) for each in elements(text)]
+            return [self._parse_value(each) for each in split_elements(text)]
         if text in ("TRUE", "FALSE"):
             return text == "TRUE"
         return int(text) if re.fullmatch(r"-?\d+", text) else self.nodes.get(text, text.strip('"'))

@@ -16,16 +16,16 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.clusters.recipes import cache_root
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.masking import mask_option
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.store.plan import Plan
 
-SCHEDULE, TIMES = "failover", 3
-LEAST_S = 0.1  # shorter times are not failovers
+SCHEDULE, FAILOVER_COUNT = "failover", 3
+MIN_FAILOVER_S = 0.1  # shorter times are not failovers
 
 
-def failover_times(ops: Iterable[Op]) -> list[float]:
+def find_failover_times(ops: Iterable[Op]) -> list[float]:
     """Return the seconds from each partition of a primary until another node acknowledged a write that was invoked after it."""
     found: list[float] = []
     invocations: dict[int | str, Op] = {}
@@ -46,61 +46,61 @@ def failover_times(ops: Iterable[Op]) -> list[float]:
                 and op.type == OK
                 and call.time >= partition.time
                 and op.node not in partition.value["nodes"]
-                and _writes(op)
+                and _is_write(op)
             ):
                 found.append((op.time - partition.time) / 1e9)
                 partition = None
     return found
 
 
-def _writes(op: Op) -> bool:
+def _is_write(op: Op) -> bool:
     return any(each[0] != "r" for each in op.value) if op.f == "txn" else op.f != "read"
 
 
-def measure(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
+def measure_failovers(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
     """Isolate the target's primary several times and return the seconds of each failover. Raise SetupError if none occurred."""
     from splitbrain.harness.history.read import read_history
-    from splitbrain.harness.run.life import run_plan
+    from splitbrain.harness.experiments.single_run import run_plan
 
     with tempfile.TemporaryDirectory(prefix="splitbrain-failover-") as store:
         plan = Plan(target, cluster=cluster, target_options=dict(options), schedule=SCHEDULE, seed=1, healthy=3.0, store=store)
-        plan.time_limit = math.ceil(TIMES * 10 * declared_s)
+        plan.time_limit = math.ceil(FAILOVER_COUNT * 10 * declared_s)
         ended = run_plan(plan, quiet=True)
         if ended.results is None:
             raise SetupError("the measuring run did not complete", "T is unchanged", f"splitbrain run {target} says why")
         ops = read_history(ended.folder).ops
-    if found := failover_times(ops):
+    if found := find_failover_times(ops):
         return found
     why = next((op.error for op in ops if op.f == "partition" and op.error), "no write succeeded while its primary was cut off")
     raise SetupError(f"no failover of {target} was seen: {why}", f"T stays {declared_s:g} s", "give it yourself: -o T=2")
 
 
-def remember(target: str, cluster: str, options: Mapping[str, Any], times: list[float]) -> float:
+def save_failover_time(target: str, cluster: str, options: Mapping[str, Any], times: list[float]) -> float:
     """Save the median of the failover times, rounded up to a tenth of a second, as T for later runs, and return it."""
-    found = max(LEAST_S, math.ceil(statistics.median_high(times) * 10) / 10)
-    path = _file()
+    found = max(MIN_FAILOVER_S, math.ceil(statistics.median_high(times) * 10) / 10)
+    path = _get_cache_path()
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(json.dumps({**_known(), _key(target, cluster, options): found}, indent=1))
+    path.write_text(json.dumps({**_read_cache(), _make_cache_key(target, cluster, options): found}, indent=1))
     return found
 
 
-def remembered(target: str, cluster: str, options: Mapping[str, Any]) -> float | None:
+def load_failover_time(target: str, cluster: str, options: Mapping[str, Any]) -> float | None:
     """Return the saved T for this target, cluster and options, or None."""
-    found = _known().get(_key(target, cluster, options))
+    found = _read_cache().get(_make_cache_key(target, cluster, options))
     return float(found) if isinstance(found, int | float) else None
 
 
-def _file() -> Path:
+def _get_cache_path() -> Path:
     return cache_root() / "failover.json"
 
 
-def _known() -> dict[str, Any]:
+def _read_cache() -> dict[str, Any]:
     try:
-        found = json.loads(_file().read_text())
+        found = json.loads(_get_cache_path().read_text())
     except (OSError, ValueError):
         return {}
     return found if isinstance(found, dict) else {}
 
 
-def _key(target: str, cluster: str, options: Mapping[str, Any]) -> str:
+def _make_cache_key(target: str, cluster: str, options: Mapping[str, Any]) -> str:
     return json.dumps([target, cluster, {key: mask_option(str(value)) for key, value in sorted(options.items()) if key != "T"}])

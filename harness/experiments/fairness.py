@@ -11,12 +11,12 @@ from collections.abc import Sequence
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.intervals import describe_value, fault_intervals
+from splitbrain.harness.check.intervals import describe_value, fault_intervals
 
 TOLERANCE_S = 0.5  # runs differed by 0.05 s on two idle cores, but healing a kill waits for the node to start
 
 
-class Strike(msgspec.Struct, frozen=True):
+class InjectedFault(msgspec.Struct, frozen=True):
     """A fault as it was injected. Times count from the run's first operation.
 
     `in_place` means that the fault was verified, and `exercised` that it affected the system's traffic.
@@ -30,17 +30,17 @@ class Strike(msgspec.Struct, frozen=True):
     exercised: bool
 
 
-def strikes(history: History, first_ns: int) -> list[Strike]:
+def list_injected_faults(history: History, first_ns: int) -> list[InjectedFault]:
     """Return the faults of a run, in order."""
     found = []
     for interval in fault_intervals(history):
         lasted_ns = interval.end - interval.start if interval.end is not None else 0
         times = (round((interval.start - first_ns) / 1e9, 2), round(lasted_ns / 1e9, 2))
-        found.append(Strike(interval.kind, describe_value(interval.value), *times, interval.in_place, interval.exercised))
+        found.append(InjectedFault(interval.kind, describe_value(interval.value), *times, interval.in_place, interval.exercised))
     return found
 
 
-def difference(one: Sequence[Strike], other: Sequence[Strike]) -> str:
+def describe_fault_difference(one: Sequence[InjectedFault], other: Sequence[InjectedFault]) -> str:
     """Describe the first difference between the faults of two runs. Return "" if there is none."""
     if len(one) != len(other):
         return f"{len(one)} and {len(other)} faults"

@@ -15,9 +15,9 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.experiments import batch
-from splitbrain.harness.experiments.batch import Ended
+from splitbrain.harness.experiments.batch import ChildResult
 
 LOOPBACK = "127.0.0.1"
 SETTINGS: dict[str, Any] = {
@@ -36,18 +36,18 @@ SETTINGS: dict[str, Any] = {
 @contextlib.contextmanager
 def local_workers(jobs: int) -> Iterator[None]:
     """Execute runs on a local Dask cluster, `jobs` at a time, while the context is active."""
-    with contextlib.ExitStack() as stack, batch.elsewhere(_Cluster(jobs, stack).run):
+    with contextlib.ExitStack() as stack, batch.use_runner(_LocalDaskCluster(jobs, stack).run):
         yield
 
 
-class _Cluster:
+class _LocalDaskCluster:
     """A lazily started local Dask cluster, usable from any thread. Closing `stack` shuts it down."""
 
     def __init__(self, jobs: int, stack: contextlib.ExitStack) -> None:
         self.jobs, self.stack, self.lock = jobs, stack, threading.Lock()
         self.client: Any = None
 
-    def run(self, words: Sequence[str], limit_s: float) -> Ended:
+    def run(self, words: Sequence[str], limit_s: float) -> ChildResult:
         """Execute one run. Raise SetupError if the cluster cannot start."""
         with self.lock:
             if self.client is None:
@@ -55,7 +55,7 @@ class _Cluster:
                     self.client = self._start()
                 except (ImportError, OSError, RuntimeError, ValueError) as error:
                     raise SetupError(f"Dask, which makes several runs at once, did not start: {error}", way_out="--jobs 1") from error
-        ended: Ended = self.client.submit(batch.run_child, words, limit_s, pure=False).result()
+        ended: ChildResult = self.client.submit(batch.run_child, words, limit_s, pure=False).result()
         return ended
 
     def _start(self) -> Any:

@@ -23,23 +23,23 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SetupError, UsageError
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SetupError, UsageError
 from splitbrain.harness.experiments import batch
-from splitbrain.harness.experiments.batch import Ended
+from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.local_workers import local_workers
-from splitbrain.harness.install import install_hint
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.provenance import adopt_run
 
 CONNECT_S = 10
-MOST_FILES = 200  # with this many Python files next to a target's file, none of them is sent
-LOOK_S = 0.5
+MAX_SIBLING_FILES = 200  # with this many Python files next to a target's file, none of them is sent
+POLL_INTERVAL_S = 0.5
 # without --host both listen on all interfaces, and without --dashboard-address they serve HTTP there
-SCHEDULER = "dask scheduler --host 127.0.0.1 --dashboard-address 127.0.0.1:8787"
-WORKER = "dask worker --nthreads 1 --host 127.0.0.1 --dashboard-address 127.0.0.1:0"
+SCHEDULER_COMMAND = "dask scheduler --host 127.0.0.1 --dashboard-address 127.0.0.1:8787"
+WORKER_COMMAND = "dask worker --nthreads 1 --host 127.0.0.1 --dashboard-address 127.0.0.1:0"
 
 
-class Returned(NamedTuple):
+class WorkerResult(NamedTuple):
     """A worker's result for one run. `folder` is the run folder as a gzipped tar archive."""
 
     exit_code: int
@@ -49,7 +49,7 @@ class Returned(NamedTuple):
 
 
 @contextlib.contextmanager
-def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
+def use_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
     """Execute runs on this scheduler's workers while the context is active, and yield how many can run at once.
 
     Without an address, yield 0 and execute runs on this machine, through a local Dask cluster if `jobs` is more than 1. Raise UsageError if
@@ -68,20 +68,20 @@ def on_scheduler(address: str, jobs: int = 1) -> Iterator[int]:
     try:
         client = Client(address, timeout=CONNECT_S, set_as_default=False)  # TLS is set up by Dask's own configuration
     except (OSError, ValueError, TypeError, RuntimeError) as error:
-        way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else SCHEDULER
+        way_out = "give Dask its certificates: docs/search.md" if address.startswith("tls:") else SCHEDULER_COMMAND
         raise UsageError(f"no Dask scheduler answers at {address}: {error}", way_out=way_out) from error
     with client:
         try:
             client.wait_for_workers(1, timeout=CONNECT_S)  # they may have been started just now
         except TimeoutError as error:
-            raise UsageError(f"the scheduler at {address} has no workers", way_out=f"{WORKER} {address}") from error
+            raise UsageError(f"the scheduler at {address} has no workers", way_out=f"{WORKER_COMMAND} {address}") from error
         threads = sum(client.nthreads().values())
         try:
-            client.run(_is_there)
+            client.run(_check_installed)
         except Exception as error:  # raised on a worker, or while decoding its answer
             message = f"a worker has no Splitbrain: {type(error).__name__}: {error}"
             raise UsageError(message, way_out="install Splitbrain on each, in the Python that runs `dask worker`") from error
-        with batch.elsewhere(_Workers(client, address).run):
+        with batch.use_runner(_Workers(client, address).run):
             yield threads
 
 
@@ -101,45 +101,45 @@ class _Workers:
     def __init__(self, client: Any, address: str) -> None:
         self.client, self.address, self.has_no_workers = client, address, False
 
-    def run(self, words: Sequence[str], limit_s: float) -> Ended:
+    def run(self, words: Sequence[str], limit_s: float) -> ChildResult:
         """Execute one run. Raise SetupError if the scheduler is gone or a worker cannot execute runs."""
         from distributed.scheduler import KilledWorker
 
-        files, remote_words, store = _packed(words)
+        files, remote_words, store = _pack_arguments(words)
         try:
-            returned = self._wait(self.client.submit(run_here, remote_words, files, limit_s, pure=False))
+            returned = self._wait(self.client.submit(run_on_worker, remote_words, files, limit_s, pure=False))
         except KilledWorker as error:
-            return Ended(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
+            return ChildResult(EXIT_UNKNOWN, {}, f"the workers that began this run died: {error}")
         except Exception as error:  # raised on a worker, or by Dask when the scheduler is lost
             first = str(error).partition("\n")[0]
             message = f"a run did not come back from the cluster at {self.address}: {type(error).__name__}: {first}"
             raise SetupError(message, way_out="look at its scheduler and workers; the same command then goes on from here") from error
         if returned is None:
-            return Ended(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
-        ended = _unpacked(returned, store)
+            return ChildResult(EXIT_INTERRUPTED, {}, "interrupted; a run that a worker had begun ends there by itself")
+        ended = _unpack_result(returned, store)
         if returned.folder and ended.folder is not None:  # mark it as the user's own run, although it ran elsewhere
-            adopt_run(ended.folder, {_shipped(name, {}): name for name in _local_names(words)})
+            adopt_run(ended.folder, {_pack_file(name, {}): name for name in _list_file_names(words)})
         return ended
 
-    def _wait(self, future: Any) -> Returned | None:
+    def _wait(self, future: Any) -> WorkerResult | None:
         """Wait for a run's result. Return None if the series is stopped first."""
-        while not batch.is_over():
+        while not batch.is_stopping():
             try:
-                return Returned(*future.result(timeout=LOOK_S))
+                return WorkerResult(*future.result(timeout=POLL_INTERVAL_S))
             except TimeoutError:
                 before, self.has_no_workers = self.has_no_workers, not self.client.nthreads()
                 if self.has_no_workers and not before:
-                    print(f"no worker is left: waiting for `{WORKER} {self.address}`, or Ctrl-C", file=sys.stderr, flush=True)
+                    print(f"no worker is left: waiting for `{WORKER_COMMAND} {self.address}`, or Ctrl-C", file=sys.stderr, flush=True)
         future.cancel()
         return None
 
 
-def _is_there() -> str:
+def _check_installed() -> str:
     """Return this module's name. Calling it on a worker fails if Splitbrain is not installed there."""
     return __name__
 
 
-def _packed(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
+def _pack_arguments(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
     """Prepare a command line for a worker. Return the files to send, the arguments with remote file names, and the local store."""
     files: dict[str, bytes] = {}
     remote_words, store = [], Path("store")
@@ -149,59 +149,59 @@ def _packed(words: Sequence[str]) -> tuple[dict[str, bytes], list[str], Path]:
             store = Path(next(remaining))
             continue
         if word.endswith("plan.toml") and Path(word).is_file():
-            plan, store = _packed_plan(Path(word), files)
+            plan, store = _pack_plan(Path(word), files)
             files["plan.toml"] = plan
             word = "plan.toml"
-        remote_words.append(_shipped(word, files))
+        remote_words.append(_pack_file(word, files))
     return files, remote_words, store
 
 
-def _packed_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
+def _pack_plan(path: Path, files: dict[str, bytes]) -> tuple[bytes, Path]:
     plan: Plan = read_plan(path)
     store = Path(plan.store)
-    plan.target, plan.workload, plan.schedule = (_shipped(name, files) for name in (plan.target, plan.workload, plan.schedule))
-    plan.nemesis, plan.store = [_shipped(name, files) for name in plan.nemesis], "store"
-    plan.own_faults = [_shipped(name, files) for name in plan.own_faults]
+    plan.target, plan.workload, plan.schedule = (_pack_file(name, files) for name in (plan.target, plan.workload, plan.schedule))
+    plan.nemesis, plan.store = [_pack_file(name, files) for name in plan.nemesis], "store"
+    plan.own_faults = [_pack_file(name, files) for name in plan.own_faults]
     with tempfile.TemporaryDirectory() as folder:
         write_plan(plan, Path(folder) / "plan.toml")
         return (Path(folder) / "plan.toml").read_bytes(), store
 
 
-def _local_names(words: Sequence[str]) -> list[str]:
+def _list_file_names(words: Sequence[str]) -> list[str]:
     """Return every string in the command line and its plans that may name a file."""
     plans = [read_plan(Path(word)) for word in words if word.endswith("plan.toml") and Path(word).is_file()]
     return [*words, *(name for plan in plans for name in (plan.target, plan.workload, plan.schedule, *plan.nemesis, *plan.own_faults))]
 
 
-def _shipped(word: str, files: dict[str, bytes]) -> str:
+def _pack_file(word: str, files: dict[str, bytes]) -> str:
     """If the argument names a file, add it to `files` and return its remote name. A Python file is sent with the code next to it."""
     stem, ending, rest = next((parts for ending in (".py", ".toml") if (parts := word.rpartition(ending))[1]), ("", "", ""))
     path = Path(stem + ending)
     if not ending or rest[:1] not in ("", ":") or not path.is_file() or word == "plan.toml":
         return word
     place = hashlib.sha256(str(path.parent.resolve()).encode()).hexdigest()[:6]
-    siblings = list(islice(_code_below(path.parent), MOST_FILES)) if ending == ".py" else []
-    for each in {path, *(siblings if len(siblings) < MOST_FILES else ())}:
+    siblings = list(islice(_find_python_files(path.parent), MAX_SIBLING_FILES)) if ending == ".py" else []
+    for each in {path, *(siblings if len(siblings) < MAX_SIBLING_FILES else ())}:
         files[f"{place}/{each.relative_to(path.parent)}"] = each.read_bytes()
     return f"{place}/{path.name}{rest}"
 
 
-def _code_below(folder: Path) -> Iterator[Path]:
+def _find_python_files(folder: Path) -> Iterator[Path]:
     """Yield the Python files under a folder, skipping hidden folders and virtual environments."""
     for path in folder.iterdir():
         if path.is_file() and path.suffix == ".py":
             yield path
         elif path.is_dir() and not path.name.startswith((".", "__")) and not (path / "pyvenv.cfg").exists():
-            yield from _code_below(path)
+            yield from _find_python_files(path)
 
 
-def run_here(words: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
+def run_on_worker(words: Sequence[str], files: Mapping[str, bytes], limit_s: float) -> tuple[int, dict[str, Any], str, bytes]:
     """Execute one run on a worker, in a temporary folder. Return the fields of a `WorkerResult`."""
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as place:
         for name, data in files.items():
             (Path(place) / name).parent.mkdir(exist_ok=True, parents=True)
             (Path(place) / name).write_bytes(data)
-        ended = batch.run_line(words, limit_s, cwd=place)
+        ended = batch.run_arguments(words, limit_s, cwd=place)
         packed = io.BytesIO()
         if ended.folder is not None:
             with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1) as tar:
@@ -226,7 +226,7 @@ def _extract(tar: tarfile.TarFile, store: Path, name: str) -> None:
             os.utime(path, (member.mtime, member.mtime))
 
 
-def _unpacked(returned: Returned, store: Path) -> Ended:
+def _unpack_result(returned: WorkerResult, store: Path) -> ChildResult:
     """Extract the run's folder into the local store and return its result."""
     results = returned.results
     if returned.folder:
@@ -238,4 +238,4 @@ def _unpacked(returned: Returned, store: Path) -> Ended:
             raise SetupError(f"the run {name} came back, and {store} cannot be written: {error}", way_out="free some space") from error
         results = {**results, "path": os.path.join(store, name)}
         (store / name / "results.json").write_bytes(msgspec.json.encode(results) + b"\n")
-    return Ended(returned.exit_code, results, returned.says)
+    return ChildResult(returned.exit_code, results, returned.says)

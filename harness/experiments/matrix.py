@@ -20,16 +20,16 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments.batch import overlaid
-from splitbrain.harness.experiments.broken import broken_target
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.batch import merge_plans
+from splitbrain.harness.experiments.broken import write_broken_target
 from splitbrain.harness.store.plan import Plan, plan_from_mapping
 
 SIDES = ("off", "on", "near", "broken")
-ONCE = ("near", "broken")  # these need one successful run per row, not one per seed
+SINGLE_RUN_SIDES = ("near", "broken")  # these need one successful run per row, not one per seed
 
 
-class Broken(msgspec.Struct, forbid_unknown_fields=True):
+class LineMutation(msgspec.Struct, forbid_unknown_fields=True):
     """A one-line change to a node's file that breaks the pattern, to show that the row detects this."""
 
     file: str
@@ -49,14 +49,14 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
     on: dict[str, Any] = {}
     near: dict[str, Any] = {}
     near_is: str = ""
-    broken: Broken | None = None
+    broken: LineMutation | None = None
     divergence: bool = False  # replicas that stay different count as this row's anomaly
     same_runs: dict[str, str] = {}  # a side's fingerprint -> an earlier, equivalent fingerprint whose runs still count
 
     @property
     def sides(self) -> list[str]:
         """The sides that the row has."""
-        return [side for side in SIDES if side not in ONCE or getattr(self, side)]
+        return [side for side in SIDES if side not in SINGLE_RUN_SIDES or getattr(self, side)]
 
     @property
     def slug(self) -> str:
@@ -65,11 +65,11 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
 
     def build_plan(self, side: str, seed: int, store: str, cluster: str) -> Plan:
         """Return the plan of one side. For the broken side, also write the mutated target into the store."""
-        merged = overlaid(self.plan, self.on if side == "broken" else getattr(self, side))
+        merged = merge_plans(self.plan, self.on if side == "broken" else getattr(self, side))
         if side == "broken":
             assert self.broken is not None, "the row has no such side"
             folder = Path(store) / "broken" / self.slug
-            merged["target"] = broken_target(merged["target"], self.broken.file, self.broken.line, self.broken.into, folder)
+            merged["target"] = write_broken_target(merged["target"], self.broken.file, self.broken.line, self.broken.into, folder)
         return plan_from_mapping({**merged, "seed": seed, "store": store, "cluster": cluster}, f"matrix row {self.pattern!r}, {side}")
 
     def fingerprint(self, side: str) -> str:
@@ -89,7 +89,7 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
         return results["valid"] is False and bool(set(results["counts"]) & set(self.expect))
 
 
-def rows_of(folder: Path, wanted: str = "") -> list[Row]:
+def read_matrix_rows(folder: Path, wanted: str = "") -> list[Row]:
     """Read a target's rows in file name order, or only that of the pattern `wanted`. Raise UsageError if a row is invalid or missing."""
     rows = []
     for path in sorted(folder.glob("*.toml")):

@@ -8,9 +8,9 @@ from __future__ import annotations
 import statistics
 from collections.abc import Callable, Collection, Iterator, Sequence
 
-from splitbrain.harness.experiments.fairness import difference
+from splitbrain.harness.experiments.fairness import describe_fault_difference
 from splitbrain.harness.experiments.matrix import SIDES, Row
-from splitbrain.harness.experiments.matrix_figures import Figure
+from splitbrain.harness.experiments.matrix_results import Measurement
 
 COLUMNS = {
     "pattern": "pattern",
@@ -25,37 +25,37 @@ COLUMNS = {
 NOT_YET = "no run yet"
 
 
-def told(row: Row, figures: Sequence[Figure]) -> dict[str, str]:
+def format_matrix_row(row: Row, figures: Sequence[Measurement]) -> dict[str, str]:
     """Return a pattern's table row as {column: text}, summarizing all its runs."""
-    off, on, near, broken = (_of(row, side, figures) for side in SIDES)
+    off, on, near, broken = (_select_side(row, side, figures) for side in SIDES)
     first = [figure.first_s for figure in off if figure.promised and figure.first_s is not None]
     return {
         "pattern": row.pattern,
-        "off": _found(row, off) + (f", first after {statistics.median(first):.1f} s" if first else "") + _together(row, off),
-        "on": f"valid in {_rate(on)}{_together(row, on)}" if on else NOT_YET,
-        "near": f"{row.near_is}: {_found(row, near)}" if row.near else "-",
-        "broken": f"{row.broken.file}: {_found(row, broken)}" if row.broken else "-",
-        "cost": _cost(off, on),
+        "off": _format_anomalies(row, off) + (f", first after {statistics.median(first):.1f} s" if first else "") + _format_convergence(row, off),
+        "on": f"valid in {_format_rate(on)}{_format_convergence(row, on)}" if on else NOT_YET,
+        "near": f"{row.near_is}: {_format_anomalies(row, near)}" if row.near else "-",
+        "broken": f"{row.broken.file}: {_format_anomalies(row, broken)}" if row.broken else "-",
+        "cost": _format_cost(off, on),
         "why": row.why,
     }
 
 
-def _of(row: Row, side: str, figures: Sequence[Figure]) -> list[Figure]:
+def _select_side(row: Row, side: str, figures: Sequence[Measurement]) -> list[Measurement]:
     return [figure for figure in figures if (figure.pattern, figure.side) == (row.pattern, side)]
 
 
-def _rate(figures: Sequence[Figure]) -> str:
+def _format_rate(figures: Sequence[Measurement]) -> str:
     return f"{sum(figure.promised for figure in figures)} of {len(figures)}"
 
 
-def _found(row: Row, figures: Sequence[Figure]) -> str:
+def _format_anomalies(row: Row, figures: Sequence[Measurement]) -> str:
     names = sorted({name for figure in figures if figure.promised for name in figure.anomalies if name in row.expect})
     if not names and row.divergence and any(figure.still_apart for figure in figures):
         names = ["divergence"]
-    return f"{', '.join(names) or 'nothing'} in {_rate(figures)}" if figures else NOT_YET
+    return f"{', '.join(names) or 'nothing'} in {_format_rate(figures)}" if figures else NOT_YET
 
 
-def _together(row: Row, figures: Sequence[Figure]) -> str:
+def _format_convergence(row: Row, figures: Sequence[Measurement]) -> str:
     """Describe whether the replicas converged, if the row is about divergence."""
     compared = [figure for figure in figures if figure.still_apart is not None]
     if not row.divergence or not compared:
@@ -66,11 +66,11 @@ def _together(row: Row, figures: Sequence[Figure]) -> str:
     return f"; replicas equal {statistics.median(took):.2g} s after a heal" if took else "; replicas equal"
 
 
-def _cost(off: Sequence[Figure], on: Sequence[Figure]) -> str:
+def _format_cost(off: Sequence[Measurement], on: Sequence[Measurement]) -> str:
     if not off or not on:
         return "-"
 
-    def median_of(figures: Sequence[Figure], name: str) -> float:
+    def median_of(figures: Sequence[Measurement], name: str) -> float:
         return statistics.median(getattr(figure, name) or 0.0 for figure in figures)
 
     shown = [f"{name[:3]} {median_of(off, name):.1f} → {median_of(on, name):.1f} ms" for name in ("p50_ms", "p99_ms")]
@@ -82,24 +82,24 @@ def _cost(off: Sequence[Figure], on: Sequence[Figure]) -> str:
     return ", ".join(shown)
 
 
-def unfair(row: Row, figures: Sequence[Figure]) -> list[str]:
+def find_unfair_pairs(row: Row, figures: Sequence[Measurement]) -> list[str]:
     """Describe each pair of `off` and `on` runs with the same seed that did not have the same faults."""
-    on = {(figure.seed, figure.cluster): figure for figure in _of(row, "on", figures)}
-    pairs = [(figure, on[figure.seed, figure.cluster]) for figure in _of(row, "off", figures) if (figure.seed, figure.cluster) in on]
-    return [f"seed {one.seed}: {why}" for one, other in pairs if (why := difference(one.strikes, other.strikes))]
+    on = {(figure.seed, figure.cluster): figure for figure in _select_side(row, "on", figures)}
+    pairs = [(figure, on[figure.seed, figure.cluster]) for figure in _select_side(row, "off", figures) if (figure.seed, figure.cluster) in on]
+    return [f"seed {one.seed}: {why}" for one, other in pairs if (why := describe_fault_difference(one.strikes, other.strikes))]
 
 
-def as_promised(rows: Sequence[Row], figures: Sequence[Figure], sides: Collection[str] = SIDES) -> bool | None:
+def is_as_expected(rows: Sequence[Row], figures: Sequence[Measurement], sides: Collection[str] = SIDES) -> bool | None:
     """Return whether each requested side had its expected result at least once, and `on` always.
 
     Return None if a side has no verdict, or a pair of `off` and `on` runs was not a fair comparison.
     """
     as_expected: bool | None = True
     for row in rows:
-        if {"off", "on"} <= {*sides} and unfair(row, figures):
+        if {"off", "on"} <= {*sides} and find_unfair_pairs(row, figures):
             as_expected = None
         for side in [side for side in row.sides if side in sides]:
-            matching = _of(row, side, figures)
+            matching = _select_side(row, side, figures)
             if side == "on" and any(figure.valid is False for figure in matching):
                 return False
             good = (
@@ -114,21 +114,21 @@ def as_promised(rows: Sequence[Row], figures: Sequence[Figure], sides: Collectio
     return as_expected
 
 
-def table(rows: Sequence[Row], figures: Sequence[Figure], named: Callable[[str], str] = str) -> Iterator[str]:
+def format_matrix_table(rows: Sequence[Row], figures: Sequence[Measurement], named: Callable[[str], str] = str) -> Iterator[str]:
     """Yield the lines of the Markdown table, followed by the measurement conditions. `named` can turn a pattern into a link."""
     yield "| " + " | ".join(COLUMNS.values()) + " |"
     yield "|" + "---|" * len(COLUMNS)
     for row in rows:
-        text = told(row, figures) | {"pattern": named(row.pattern)}
+        text = format_matrix_row(row, figures) | {"pattern": named(row.pattern)}
         yield "| " + " | ".join(text[name].replace("|", "\\|") for name in COLUMNS) + " |"
     yield ""
-    yield conditions(figures)
+    yield format_matrix_conditions(figures)
     yield from (
-        f"The two sides of {row.pattern} had different faults: {'; '.join(found)}." for row in rows if (found := unfair(row, figures))
+        f"The two sides of {row.pattern} had different faults: {'; '.join(found)}." for row in rows if (found := find_unfair_pairs(row, figures))
     )
 
 
-def conditions(figures: Sequence[Figure]) -> str:
+def format_matrix_conditions(figures: Sequence[Measurement]) -> str:
     """Describe the conditions under which the measurements were taken."""
     if not figures:
         return "No run yet."
@@ -138,7 +138,7 @@ def conditions(figures: Sequence[Figure]) -> str:
     return f"{len(figures)} runs on {clusters}, {parallelism}; the harness itself was {lag_ms:.1f} ms late at most in 99 of 100 ops."
 
 
-def of_pattern(row: Row, figures: Sequence[Figure]) -> list[Figure]:
+def select_pattern_results(row: Row, figures: Sequence[Measurement]) -> list[Measurement]:
     """Return the pattern's measurements from one cluster, preferring local: latencies of different clusters cannot be pooled."""
     matching = [figure for figure in figures if figure.pattern == row.pattern]
     where = min((figure.cluster for figure in matching), key=_local_first, default="")
@@ -149,13 +149,13 @@ def _local_first(cluster: str) -> tuple[bool, str]:
     return cluster != "local", cluster
 
 
-def shown(row: Row, figures: Sequence[Figure]) -> Iterator[str]:
+def format_pattern_results(row: Row, figures: Sequence[Measurement]) -> Iterator[str]:
     """Yield the results of one pattern as a Markdown list, with a witness."""
-    text, off, on = told(row, figures), _of(row, "off", figures), _of(row, "on", figures)
+    text, off, on = format_matrix_row(row, figures), _select_side(row, "off", figures), _select_side(row, "on", figures)
     yield f"- **Off**: {text['off']}."
-    if example := witness(row, figures):
+    if example := find_witness_run(row, figures):
         yield f"  Seed {example.seed}: {example.witness.rstrip('.')}."
-    yield f"- **On**, under the same faults{_faults(off)}: {text['on']}."
+    yield f"- **On**, under the same faults{_format_faults(off)}: {text['on']}."
     loaded, always = ({name for figure in side for name in figure.files} for side in (on, off))
     if loaded and always:
         only = ", ".join(f"`{name}.py`" for name in sorted(loaded - always))
@@ -166,27 +166,27 @@ def shown(row: Row, figures: Sequence[Figure]) -> Iterator[str]:
         changed = f"The line `{row.broken.line}` was replaced by `{row.broken.into}`."
         yield f"- **With one line of the pattern broken**, {text['broken']}. {changed}"
     yield f"- **Cost**, off → on: {text['cost']}."
-    yield from (f"- The two sides had different faults: {why}." for why in unfair(row, figures))
+    yield from (f"- The two sides had different faults: {why}." for why in find_unfair_pairs(row, figures))
 
 
-def _faults(off: Sequence[Figure]) -> str:
+def _format_faults(off: Sequence[Measurement]) -> str:
     kinds = sorted({strike.fault for figure in off for strike in figure.strikes})
     return f" ({', '.join(kinds)})" if kinds else ""
 
 
-def witness(row: Row, figures: Sequence[Figure]) -> Figure | None:
+def find_witness_run(row: Row, figures: Sequence[Measurement]) -> Measurement | None:
     """Return the first `off` run that has a description of its anomaly, or None."""
-    return next((figure for figure in _of(row, "off", figures) if figure.promised and figure.witness), None)
+    return next((figure for figure in _select_side(row, "off", figures) if figure.promised and figure.witness), None)
 
 
-def page(target: str, rows: Sequence[Row], figures: Sequence[Figure]) -> str:
+def format_matrix_page(target: str, rows: Sequence[Row], figures: Sequence[Measurement]) -> str:
     """Format the whole matrix as Markdown: a table for each cluster, then each pattern with its witness."""
     lines = [f"# The patterns of {target}", ""]
     for cluster in sorted({figure.cluster for figure in figures}, key=_local_first):
         matching = [figure for figure in figures if figure.cluster == cluster]
-        lines += [*table([row for row in rows if any(figure.pattern == row.pattern for figure in matching)], matching), ""]
+        lines += [*format_matrix_table([row for row in rows if any(figure.pattern == row.pattern for figure in matching)], matching), ""]
     for row in rows:
-        if matching := of_pattern(row, figures):
-            lines += [f"## {row.pattern}", "", row.why, "", *shown(row, matching), ""]
-            lines += [f"[The run]({example.run}/report.md). Source: {row.source}", ""] if (example := witness(row, matching)) else []
+        if matching := select_pattern_results(row, figures):
+            lines += [f"## {row.pattern}", "", row.why, "", *format_pattern_results(row, matching), ""]
+            lines += [f"[The run]({example.run}/report.md). Source: {row.source}", ""] if (example := find_witness_run(row, matching)) else []
     return "\n".join(lines)

@@ -11,15 +11,15 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from splitbrain.harness.experiments.matrix import SIDES, Row
-from splitbrain.harness.experiments.matrix_figures import Figure
+from splitbrain.harness.experiments.matrix_results import Measurement
 
-WORDS = {True: "valid", False: "invalid"}
+VERDICT_NAMES = {True: "valid", False: "invalid"}
 
 
 class MatrixView:
     """Shows the progress of a matrix. `todo` is the maximum number of runs, and `at_once` how many run in parallel."""
 
-    def __init__(self, rows: Sequence[Row], figures: Sequence[Figure], todo: int, at_once: int) -> None:
+    def __init__(self, rows: Sequence[Row], figures: Sequence[Measurement], todo: int, at_once: int) -> None:
         from rich.console import Console
 
         self.rows, self.figures, self.todo, self.at_once = rows, figures, todo, at_once
@@ -42,14 +42,14 @@ class MatrixView:
         """Record that a run of this side has started."""
         self.running.add((row.pattern, side))
 
-    def on_end(self, row: Row, side: str, figure: Figure | None) -> None:
+    def on_end(self, row: Row, side: str, figure: Measurement | None) -> None:
         """Record that a run has ended. `figure` is None if the run was no longer needed."""
         self.running.discard((row.pattern, side))
         self.done += 1
         if figure is not None and (figure.valid is None or not self.console.is_terminal):  # a run that could not begin is not in the table
             found = ", ".join(f"{name} {count}" for name, count in figure.anomalies.items()) or figure.says
             expectation = "as promised" if figure.promised else "NOT as promised"
-            word = WORDS.get(figure.valid, "unknown")  # type: ignore[arg-type]
+            word = VERDICT_NAMES.get(figure.valid, "unknown")  # type: ignore[arg-type]
             self.console.print(f"{row.pattern}, {side}, seed {figure.seed}: {expectation}: {word} {found}".rstrip(), highlight=False)
 
     def render(self) -> Any:

@@ -10,11 +10,11 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-DOUBT = 0.05  # accepted probability of a wrong answer, in either direction
-MOST = 12  # runs after which the test is forced to decide
+ERROR_RATE = 0.05  # accepted probability of a wrong answer, in either direction
+MAX_RUNS = 12  # runs after which the test is forced to decide
 
 
-def enough(shown: int, tried: int, usual: float) -> bool | None:
+def decide_reproduces(shown: int, tried: int, usual: float) -> bool | None:
     """Decide by Wald's sequential probability ratio test whether an anomaly seen in `shown` of `tried` runs still reproduces.
 
     Return True if it reproduces at about the rate `usual`, False if at most a third as often, and None if more runs are needed. For
@@ -25,10 +25,10 @@ def enough(shown: int, tried: int, usual: float) -> bool | None:
     low_rate = high_rate / 3
     # Log-likelihood ratio of the two hypotheses. Stop once it is beyond either threshold.
     log_ratio = shown * math.log(high_rate / low_rate) + (tried - shown) * math.log((1 - high_rate) / (1 - low_rate))
-    if abs(log_ratio) >= math.log((1 - DOUBT) / DOUBT):
+    if abs(log_ratio) >= math.log((1 - ERROR_RATE) / ERROR_RATE):
         return log_ratio > 0
     # Still undecided at the limit: compare the observed rate with half the usual one.
-    return shown / tried >= usual / 2 if tried >= MOST else None
+    return shown / tried >= usual / 2 if tried >= MAX_RUNS else None
 
 
 class Rate(NamedTuple):

@@ -10,14 +10,14 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments.batch import run_apart
-from splitbrain.harness.experiments.counterexample import Replay, convert, labels, plan_of, read_replay
-from splitbrain.harness.experiments.specs import Position, Spec, check, constants_of
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.batch import run_in_subprocess
+from splitbrain.harness.experiments.counterexample import Replay, convert_counterexample, list_action_labels, build_replay_plan, read_replay
+from splitbrain.harness.experiments.specs import Position, Spec, run_tlc, resolve_constants
 from splitbrain.harness.store.events import read_events
 
 
-class Played(NamedTuple):
+class ReplayRun(NamedTuple):
     """The outcome of one replay run: its verdict, anomalies, first anomaly message and impossible steps (`undone`)."""
 
     valid: Any
@@ -38,23 +38,23 @@ class ReplayResult(NamedTuple):
 def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, jar: Path, store: str) -> ReplayResult:
     """Replay a position's counterexample without and with the pattern. Raise UsageError if these constants give no counterexample."""
     table = read_replay(spec)
-    constants = constants_of(spec, position, given)
-    found = check(spec, constants, java, jar)
+    constants = resolve_constants(spec, position, given)
+    found = run_tlc(spec, constants, java, jar)
     if found.error:
         return ReplayResult([f"not decided: {found.error}"], 2)
     if not found.broken:
         assignments = ", ".join(f"{name}={text}" for name, text in constants.items())
         raise UsageError(f"with {assignments} {spec.name} holds: there is nothing to replay", way_out="give other constants")
-    steps = convert(table, constants, found.steps)
-    lines = [f"TLC ({found.seconds:.1f} s): " + ", ".join(labels(table, constants, found.steps))]
-    without_pattern = play(table, constants, steps, store)
+    steps = convert_counterexample(table, constants, found.steps)
+    lines = [f"TLC ({found.seconds:.1f} s): " + ", ".join(list_action_labels(table, constants, found.steps))]
+    without_pattern = run_replay_steps(table, constants, steps, store)
     shown = (
         without_pattern.valid is False and any(without_pattern.anomalies.get(kind) for kind in table.expect) and not without_pattern.undone
     )
-    lines += _told("real nodes", without_pattern)
+    lines += _format_run("real nodes", without_pattern)
     fixed = next(each for each in spec.positions if not each.broken)
-    with_pattern = play(table, constants_of(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store)
-    lines += _told(f"the same steps with {fixed.name}", with_pattern)
+    with_pattern = run_replay_steps(table, resolve_constants(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store)
+    lines += _format_run(f"the same steps with {fixed.name}", with_pattern)
     if None in (without_pattern.valid, with_pattern.valid) or "unknown" in (without_pattern.valid, with_pattern.valid):
         return ReplayResult(lines, 2)
     matches_model = shown and with_pattern.valid is True
@@ -64,19 +64,19 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
     return ReplayResult(lines, 0 if matches_model else 1)
 
 
-def play(table: Replay, constants: Mapping[str, str], steps: Sequence[dict[str, Any]], store: str) -> Played:
+def run_replay_steps(table: Replay, constants: Mapping[str, str], steps: Sequence[dict[str, Any]], store: str) -> ReplayRun:
     """Execute the steps as one run in a child process."""
-    ended = run_apart(plan_of(table, constants, steps, store))
+    ended = run_in_subprocess(build_replay_plan(table, constants, steps, store))
     if ended.folder is None:
-        return Played(None, {}, "", [], None, ended.says)
+        return ReplayRun(None, {}, "", [], None, ended.says)
     results = ended.results
     events = [event for event in read_events(ended.folder / "events.jsonl") if event["event"] == "step"]
     undone = [f"{event['action'] or event['do']}: {event['says']}" for event in events if not event["done"]]
     witness = results["anomalies"][0]["message"] if results["anomalies"] else ""
-    return Played(results["valid"], results["counts"], witness, undone, ended.folder, results["reason"])
+    return ReplayRun(results["valid"], results["counts"], witness, undone, ended.folder, results["reason"])
 
 
-def _told(where: str, played: Played) -> list[str]:
+def _format_run(where: str, played: ReplayRun) -> list[str]:
     word = {True: "valid", False: "invalid", None: "not judged"}.get(played.valid, "unknown")
     shown = ", ".join(played.anomalies) or played.says
     lines = [f"{where}: {word}{f', {shown}' if shown else ''}" + (f"  ({played.folder})" if played.folder else "")]

@@ -13,16 +13,16 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.experiments.batch import Ended, first_violation_s, run_line
-from splitbrain.harness.experiments.figure_rows import read_rows
-from splitbrain.harness.experiments.key_facts import place_of
-from splitbrain.harness.judge.findings import RISKY, SIDES, Finding
+from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s, run_arguments
+from splitbrain.harness.experiments.result_rows import read_rows
+from splitbrain.harness.check.key_facts import locate_anomaly
+from splitbrain.harness.check.findings import RISKY, SIDES, Finding
 from splitbrain.harness.store.results import Results
 
-LIMIT_S = 900.0
+RUN_TIMEOUT_S = 900.0
 
 
-class Tried(msgspec.Struct):
+class TrackResult(msgspec.Struct):
     """The result of one run of one side.
 
     right     the result is what this side expects
@@ -62,65 +62,65 @@ class Tried(msgspec.Struct):
         return self.valid is True and "was not tested" not in self.says if self.covered is None else self.covered
 
 
-def try_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -> Tried:
+def run_side(finding: Finding, side: str, seed: int, cluster: str, store: str) -> TrackResult:
     """Run one side. If the run has no verdict, `valid` is None and `says` holds the reason."""
     words = [*finding.words(side), "--seed", str(seed), "--store", store, *(["--cluster", cluster] if cluster else [])]
     start = time.monotonic()
-    ended = run_line(words, LIMIT_S)
-    return tried(finding, side, seed, cluster_of(words), ended, time.monotonic() - start)
+    ended = run_arguments(words, RUN_TIMEOUT_S)
+    return build_track_result(finding, side, seed, find_cluster_option(words), ended, time.monotonic() - start)
 
 
-def cluster_of(words: Sequence[str]) -> str:
+def find_cluster_option(words: Sequence[str]) -> str:
     """Return the last --cluster in a command line, or "local"."""
     named = [value for option, value in pairwise(words) if option == "--cluster"]
     return named[-1] if named else "local"
 
 
-def tried(finding: Finding, side: str, seed: int, cluster: str, ended: Ended, seconds: float) -> Tried:
+def build_track_result(finding: Finding, side: str, seed: int, cluster: str, ended: ChildResult, seconds: float) -> TrackResult:
     """Build the result row of a finished run."""
-    row = Tried(finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side))
+    row = TrackResult(finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side))
     if ended.folder is None:
         return row
     results = msgspec.convert(ended.results, Results)
     row.valid, row.counts, row.run, row.says = results.valid, results.counts, ended.folder.name, results.reason
     row.lost, row.of = sum(each.on_no_node for each in results.at_end), sum(each.acknowledged for each in results.at_end)
     row.versions = sorted(set(results.versions.values()))
-    row.first_s, row.schedule, row.covered = first_violation_s(ended), finding.schedule_mark(side), _covered(results)
-    row.node, row.where = place_of(ended.folder, results, finding.finds)
-    row.right = is_right(finding, side, results) and not missed(finding, row)
+    row.first_s, row.schedule, row.covered = find_first_violation_s(ended), finding.schedule_mark(side), _is_covered(results)
+    row.node, row.where = locate_anomaly(ended.folder, results, finding.finds)
+    row.right = is_expected_result(finding, side, results) and not describe_missed_fact(finding, row)
     return row
 
 
-def _covered(results: Results) -> bool:
+def _is_covered(results: Results) -> bool:
     kinds = (results.coverage.get("faults") or {}).values()
     return results.checkers.get("coverage", {}).get("valid") is True and all(kind["exercised"] or kind["drawn"] for kind in kinds)
 
 
-def missed(finding: Finding, row: Tried) -> str:
+def describe_missed_fact(finding: Finding, row: TrackResult) -> str:
     """Describe the key fact that a run with the finding's anomalies fails to match, or return ""."""
-    return finding.facts.describe_mismatch(row.lost, row.of, row.where or []) if row.side == RISKY and _shows(finding, row) else ""
+    return finding.facts.describe_mismatch(row.lost, row.of, row.where or []) if row.side == RISKY and _has_anomalies(finding, row) else ""
 
 
-def _shows(finding: Finding, row: Tried) -> bool:
+def _has_anomalies(finding: Finding, row: TrackResult) -> bool:
     return row.valid is False and set(finding.finds) <= set(row.counts)
 
 
-def is_right(finding: Finding, side: str, results: Results) -> bool:
+def is_expected_result(finding: Finding, side: str, results: Results) -> bool:
     """Return whether the results are what this side expects."""
     shown = set(finding.finds) & set(results.counts)
     return results.valid is False and shown == set(finding.finds) if side == RISKY else results.valid is True and not shown
 
 
-def stored(path: Path, findings: Sequence[Finding]) -> list[Tried]:
+def read_track_results(path: Path, findings: Sequence[Finding]) -> list[TrackResult]:
     """Read the stored runs of these findings, skipping those whose finding or schedule has changed. Apply the current key facts."""
     sides = {(each.name, side): (each, each.mark(side), each.schedule_mark(side)) for each in findings for side in SIDES}
     rows = []
-    for row in read_rows(path, Tried):
+    for row in read_rows(path, TrackResult):
         if row.valid is None or (row.finding, row.side) not in sides:
             continue
         finding, mark, schedule = sides[row.finding, row.side]
         lacks_location = row.side == RISKY and finding.facts.node and row.where is None
         if row.mark in (mark, finding.same_runs.get(mark)) and row.schedule in ("", schedule) and not lacks_location:
-            row.right = _shows(finding, row) and not missed(finding, row) if row.side == RISKY else row.right
+            row.right = _has_anomalies(finding, row) and not describe_missed_fact(finding, row) if row.side == RISKY else row.right
             rows.append(row)
     return rows

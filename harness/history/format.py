@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import HistoryError, SplitbrainError
+from splitbrain.harness.core.errors import HistoryError, SplitbrainError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.user_code import own_line
+from splitbrain.harness.core.util.user_code import locate_in_user_code
 
 
 class Format:
@@ -41,22 +41,22 @@ class Format:
 
     def read(self, path: Path, data: bytes) -> History:
         """Return the history. Raise HistoryError, naming the file and the operation, if one cannot be read."""
-        from splitbrain.harness.history.formats.raw import ops_of, raw_of
+        from splitbrain.harness.history.raw_ops import convert_raw_ops, to_raw_op
 
         raws = []
         try:
-            for operation in _with_names(self.operations(data.decode())):
-                raws.append(raw_of(operation))
+            for operation in _fill_in_f(self.operations(data.decode())):
+                raws.append(to_raw_op(operation))
         except (SplitbrainError, UnicodeDecodeError, MemoryError, RecursionError):
             raise
         except Exception as error:  # an unexpected line may raise anything
-            where = f" ({line})" if (line := own_line(error)) else ""
+            where = f" ({line})" if (line := locate_in_user_code(error)) else ""
             message = f"{path}, operation {len(raws)} cannot be read: {type(error).__name__}: {error}{where}"
             raise HistoryError(message, way_out=f"correct the file, or {type(self).__name__}.operations") from error
-        return History(ops_of(path, raws, 0))
+        return History(convert_raw_ops(path, raws, 0))
 
 
-def _with_names(operations: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
+def _fill_in_f(operations: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     """Yield the operations, giving each completion without an `f` that of its invocation."""
     pending_f: dict[Any, Any] = {}
     for operation in operations:

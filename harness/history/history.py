@@ -10,16 +10,16 @@ from collections.abc import Iterator, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.op import INVOKE, Op
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import INVOKE, Op
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.columns import Columns
-    from splitbrain.harness.history.outline import Mask, Outline
-    from splitbrain.harness.history.run_lines import RunLines
-    from splitbrain.harness.history.txn_columns import TxnColumns
+    from splitbrain.harness.history.arrays.columns import Columns
+    from splitbrain.harness.history.arrays.outline import Mask, Outline
+    from splitbrain.harness.history.arrays.run_lines import RunLines
+    from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 
-AT_A_TIME = 256
+DECODE_BATCH = 256
 
 
 class Call(NamedTuple):
@@ -62,15 +62,15 @@ class History:
     @cached_property
     def outline(self) -> Outline:
         """A run's ops without their values, as arrays."""
-        from splitbrain.harness.history.outline import outline_of
+        from splitbrain.harness.history.arrays.outline import build_outline
 
-        return outline_of(self.ops) if self.lines is None else self.lines.outline
+        return build_outline(self.ops) if self.lines is None else self.lines.outline
 
     def where(self, chosen: Mask) -> Iterator[Op]:
         """Yield the ops that a mask over the outline selects. For a long run they are decoded in small batches."""
         numbers = chosen.nonzero()[0]
-        for at in range(0, len(numbers), AT_A_TIME):
-            batch = numbers[at : at + AT_A_TIME]
+        for at in range(0, len(numbers), DECODE_BATCH):
+            batch = numbers[at : at + DECODE_BATCH]
             yield from (self.ops[number] for number in batch.tolist()) if self.lines is None else self.lines.ops(batch)
 
     def of_nemesis(self) -> list[Op]:

@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Set
 from typing import Any
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INVOKE, OK, Op
 
 
-def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
+def is_keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
     """Return whether values are Jepsen's [key, value] tuples: all ops whose f is in `asking` are invoked with [key, nil].
 
     If there are no such ops, `cas` decides: in [k, [old, new]], k is a key if all written values are pairs too.
@@ -35,13 +35,13 @@ def keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
     return has_read or (cas and pairs)
 
 
-def answers_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
+def has_tuple_results(ops: Iterable[Op], asking: Set[str]) -> bool:
     """Return whether values are tuples, for objects whose reads return lists: each result must also be a pair.
 
     Some histories invoke reads with [0 nil] and get plain elements back.
     """
     ops = [op for op in ops if op.is_client and op.f in asking]
-    return keyed_by_tuples(ops, asking) and all(is_pair(op.value) for op in ops if op.type == OK)
+    return is_keyed_by_tuples(ops, asking) and all(is_pair(op.value) for op in ops if op.type == OK)
 
 
 def is_pair(value: Any) -> bool:
@@ -54,14 +54,14 @@ def has_named_key(value: Any) -> bool:
     return type(value) is dict and "key" in value and value.keys() <= {"key", "value"}
 
 
-def without_key(value: Any, tuples: bool) -> Any:
+def strip_key(value: Any, tuples: bool) -> Any:
     """Return an op's value without its key."""
     if has_named_key(value):
         return value.get("value")
     return value[1] if tuples and is_pair(value) else value
 
 
-def refuse_missing_keys(history: History, keys: Collection[Any]) -> None:
+def check_all_have_keys(history: History, keys: Collection[Any]) -> None:
     """Raise HistoryError if only some ops have a key, since the others would be checked as a separate object.
 
     `keys` holds all keys, with None for ops that have none.

@@ -9,16 +9,19 @@ import gc
 from pathlib import Path
 
 from splitbrain.harness import history as history_package
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import maelstrom, mapped, memory, txn_columns, write_edn
-from splitbrain.harness.history.columns import read_columns
-from splitbrain.harness.history.formats import OF_FOLDERS, OF_NUMBERS, Format, format_named, recognise
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen import maelstrom
+from splitbrain.harness.history import mmap_reader, write_edn
+from splitbrain.harness.core.util import memory
+from splitbrain.harness.history.arrays import txn_columns
+from splitbrain.harness.history.arrays.columns import read_columns
+from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, load_format, detect_format
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.log_lines import without_prefixes
-from splitbrain.harness.history.saved import as_text, refuse_old_encoding
+from splitbrain.harness.history.app_logs import strip_log_prefixes
+from splitbrain.harness.core.util.text_encoding import normalize_text, check_utf8
 
-WANTED = "give a run's folder or a history file"
-OF_JEPSEN = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the files of a run; a crashed run lacks the first and third
+PATH_HINT = "give a run's folder or a history file"
+JEPSEN_FILES = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the files of a run; a crashed run lacks the first and third
 
 
 def read_history(path: Path, format: str = "auto", *, every_op: bool = False) -> History:
@@ -26,58 +29,58 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
 
     Raise HistoryError, naming the file, the line and what was expected, if it is invalid. An incomplete last line is dropped with a note.
     """
-    named_format = format_named(format) if format != "auto" else None
-    path, names = _place(path, format)
-    size_before = _size(path)
-    if not names and not every_op and history_package.own_process and size_before >= mapped.LEAST:
-        _refuse_large(path, size_before, copies=0)
-        if (history := mapped.read_mapped(path, size_before, format)) is not None:
-            maelstrom.add_promise(history, path)
-            return _unchanged(path, size_before, history)
-    history = _read(path, format, named_format, names, every_op)
-    maelstrom.add_promise(history, path)
-    return history if names else _unchanged(path, size_before, history)
+    named_format = load_format(format) if format != "auto" else None
+    path, names = _resolve_path(path, format)
+    size_before = _get_size(path)
+    if not names and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
+        _check_memory(path, size_before, copies=0)
+        if (history := mmap_reader.read_mapped(path, size_before, format)) is not None:
+            maelstrom.add_consistency_header(history, path)
+            return _check_size_unchanged(path, size_before, history)
+    history = _read_with_format(path, format, named_format, names, every_op)
+    maelstrom.add_consistency_header(history, path)
+    return history if names else _check_size_unchanged(path, size_before, history)
 
 
-def _unchanged(path: Path, size_before: int, history: History) -> History:
+def _check_size_unchanged(path: Path, size_before: int, history: History) -> History:
     """Return the history, with a note if the file grew while it was read. Raise HistoryError if it shrank."""
-    if (after := _size(path)) < size_before:
-        raise mapped.shortened(path)
+    if (after := _get_size(path)) < size_before:
+        raise mmap_reader.make_truncation_error(path)
     if after > size_before:
         history.notes.append("the file grew while it was read: operations written since then may be missing")
     return history
 
 
-def _read(path: Path, format: str, named_format: Format | None, names: bytes, every_op: bool) -> History:
+def _read_with_format(path: Path, format: str, named_format: Format | None, names: bytes, every_op: bool) -> History:
     """Read the history with its format's reader. `names` lists the files if the path is a folder."""
-    data = b"" if names else _content(path)
+    data = b"" if names else _read_text(path)
     head, folder = names or data, bool(names)
-    chosen = recognise(head, folder) if format == "auto" else format
+    chosen = detect_format(head, folder) if format == "auto" else format
     notes: list[str] = []
-    if chosen in ("jsonl", "edn") and (log := without_prefixes(data)) is not None:
+    if chosen in ("jsonl", "edn") and (log := strip_log_prefixes(data)) is not None:
         data, notes = log
-        chosen = recognise(data) if format == "auto" else format
-    if not chosen or folder != (chosen in OF_FOLDERS):
-        raise HistoryError(f"{path} is a {'folder' if folder else 'file'} in no known format", way_out=WANTED)
+        chosen = detect_format(data) if format == "auto" else format
+    if not chosen or folder != (chosen in FOLDER_FORMATS):
+        raise HistoryError(f"{path} is a {'folder' if folder else 'file'} in no known format", way_out=PATH_HINT)
     collecting = gc.isenabled()
     # Reading creates millions of lists and no garbage: repeated garbage collection would take longer than reading. gc.freeze excludes them
     # for good, and avoids copying their pages in forked checkers.
     gc.disable()
     try:
-        reader = named_format or format_named(chosen)
+        reader = named_format or load_format(chosen)
         history: History = (getattr(reader, "read_every_op", reader.read) if every_op else reader.read)(path, data)
         history.notes.extend(notes)
         return history
     except (HistoryError, UnicodeDecodeError) as error:
-        if chosen not in OF_NUMBERS:
-            refuse_old_encoding(path, data)  # an old encoding is the cause of any other error
+        if chosen not in NON_TEXT_FORMATS:
+            check_utf8(path, data)  # an old encoding is the cause of any other error
         if isinstance(error, HistoryError):
             raise
         raise HistoryError(f"{path} is not text (byte {error.start})", way_out="give a history file") from error
     except MemoryError as error:
-        memory.refuse_objects(path, data)
-        available = memory.free()
-        message = f"{path} needs more memory than the {memory.text(available.size)} that are free: {available.bound}"
+        memory.check_fits_as_objects(path, data)
+        available = memory.measure_free_memory()
+        message = f"{path} needs more memory than the {memory.format_bytes(available.size)} that are free: {available.bound}"
         raise HistoryError(message, "nothing was judged", "give it more memory") from error
     except RecursionError as error:
         raise HistoryError(f"{path} is nested too deeply for a history", way_out="give a history file") from error
@@ -87,64 +90,64 @@ def _read(path: Path, format: str, named_format: Format | None, names: bytes, ev
             gc.enable()
 
 
-def _place(path: Path, format: str) -> tuple[Path, bytes]:
+def _resolve_path(path: Path, format: str) -> tuple[Path, bytes]:
     """Return (the history file, b""), or (the folder, its file names) for a format that reads a whole folder."""
     try:
         if path.is_dir():
             names = "\n".join(sorted(entry.name for entry in path.iterdir())).encode()
-            history_file = _history_in(path)
-            if format in OF_FOLDERS or (format == "auto" and history_file is None and recognise(names, folder=True)):
+            history_file = _find_history_file(path)
+            if format in FOLDER_FORMATS or (format == "auto" and history_file is None and detect_format(names, folder=True)):
                 return path, names
             if history_file is None:
-                message = f"{path} is a folder without a history.jsonl (a run), {', '.join(OF_JEPSEN)} (Jepsen's) or T*.log (Cobra's)"
-                raise HistoryError(message, way_out=WANTED)
+                message = f"{path} is a folder without a history.jsonl (a run), {', '.join(JEPSEN_FILES)} (Jepsen's) or T*.log (Cobra's)"
+                raise HistoryError(message, way_out=PATH_HINT)
             path = history_file
         return path, b""
     except OSError as error:
-        raise _unread(path, error) from error
+        raise _make_read_error(path, error) from error
 
 
-def _content(path: Path) -> bytes:
+def _read_text(path: Path) -> bytes:
     """Return the file's text as UTF-8, after checking that there is enough memory."""
     try:
-        _refuse_large(path, path.stat().st_size)
-        data = as_text(path, path.read_bytes())
+        _check_memory(path, path.stat().st_size)
+        data = normalize_text(path, path.read_bytes())
     except OSError as error:
-        raise _unread(path, error) from error
+        raise _make_read_error(path, error) from error
     if not data or data.isspace():  # strip() would copy a large file
-        raise HistoryError(f"{path} is empty: it has no operations", way_out=WANTED)
+        raise HistoryError(f"{path} is empty: it has no operations", way_out=PATH_HINT)
     return data
 
 
-def _refuse_large(path: Path, size: int, copies: int = 1) -> None:
-    if size > memory.SMALL:
+def _check_memory(path: Path, size: int, copies: int = 1) -> None:
+    if size > memory.MAX_UNCHECKED_BYTES:
         with path.open("rb") as file:
-            memory.refuse_large(path, size, file.read(memory.HEAD), copies)
+            memory.check_fits_as_arrays(path, size, file.read(memory.HEAD_BYTES), copies)
 
 
-def _size(path: Path) -> int:
+def _get_size(path: Path) -> int:
     try:
         return path.stat().st_size if path.is_file() else 0
     except OSError as error:
-        raise _unread(path, error) from error
+        raise _make_read_error(path, error) from error
 
 
-def _history_in(folder: Path) -> Path | None:
+def _find_history_file(folder: Path) -> Path | None:
     """Return the history file in a run's folder: ours, or else the first of a Jepsen run's files that is not empty."""
-    files = [folder / name for name in ("history.jsonl", *OF_JEPSEN)]
+    files = [folder / name for name in ("history.jsonl", *JEPSEN_FILES)]
     return next((file for file in files if file.is_file() and file.stat().st_size), files[0] if files[0].is_file() else None)
 
 
-def _unread(path: Path, error: OSError) -> HistoryError:
-    return HistoryError(f"{path} cannot be read: {error.strerror or error}", way_out=WANTED)
+def _make_read_error(path: Path, error: OSError) -> HistoryError:
+    return HistoryError(f"{path} cannot be read: {error.strerror or error}", way_out=PATH_HINT)
 
 
 def compile_kernels() -> None:
     """Compile and cache all kernels by reading and checking small histories."""
-    from splitbrain.harness.history.edn_lines import raws_of_lines
+    from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
     from splitbrain.harness.history.formats import text_objects
-    from splitbrain.harness.history.run_lines import read_run_lines
-    from splitbrain.harness.registry import find, names
+    from splitbrain.harness.history.arrays.run_lines import read_run_lines
+    from splitbrain.harness.core.registry import find, list_registered
 
     line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":{"key":"a","value":%s},"error":null,"node":"n1","ext":null}\n'
     ops = [("invoke", "write", 1), ("ok", "write", 1), ("invoke", "read", "null"), ("ok", "read", 1)]
@@ -153,9 +156,9 @@ def compile_kernels() -> None:
     text = text_objects.read_large(Path(), b"# queue\nenq 1 0 1\n")
     assert columns is not None and timed is not None and text is not None, "the small histories must be regular"
     read_run_lines(data, 0)
-    raws_of_lines(b"{:type :invoke}\n")
+    read_edn_lines(b"{:type :invoke}\n")
     txn_columns.compile_kernels()
     write_edn.compile_kernels()
-    for name in names("checkers"):
+    for name in list_registered("checkers"):
         if (compile_own := getattr(find("checkers", name), "compile_kernels", None)) is not None:
             compile_own(columns)

@@ -11,40 +11,40 @@ from functools import cached_property
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.keys import answers_by_tuples, without_key
-from splitbrain.harness.op import OK, Op
+from splitbrain.harness.history.keys import has_tuple_results, strip_key
+from splitbrain.harness.core.op import OK, Op
 
 READS = frozenset({"read"})
-FIRST = 5000  # number of analysed operations
+SAMPLE_OPS = 5000  # number of analysed operations
 
 
 class Seen:
     """What the first client operations of a history look like. `clients` holds these ops, and `fs` their names (`f`)."""
 
-    def __init__(self, history: History, first: int = FIRST) -> None:
+    def __init__(self, history: History, first: int = SAMPLE_OPS) -> None:
         self.history = history
         self.clients: Sequence[Op] = [op for op in history.ops[:first] if op.is_client]
         self.fs = {op.f for op in self.clients}
 
     def values(self, f: str, type_: str) -> list[Any]:
         """Return the values of the ops with this name and type, without their keys."""
-        return [without_key(op.value, self._tuples) for op in self.clients if op.f == f and op.type == type_]
+        return [strip_key(op.value, self._tuples) for op in self.clients if op.f == f and op.type == type_]
 
     @cached_property
     def answers(self) -> list[Any]:
         """The results of reads that are not null, with their keys."""
         reads = (op.value for op in self.clients if op.f == "read" and op.type == OK)
-        return [value for value in reads if without_key(value, self._tuples) is not None]
+        return [value for value in reads if strip_key(value, self._tuples) is not None]
 
     @cached_property
     def found(self) -> list[Any]:
         """The results of reads that are not null, without their keys."""
-        return [without_key(value, self._tuples) for value in self.answers]
+        return [strip_key(value, self._tuples) for value in self.answers]
 
     @cached_property
     def written(self) -> list[Any]:
         """The written values."""
-        return [without_key(op.value, self._tuples) for op in self.clients if op.f == "write" and op.value is not None]
+        return [strip_key(op.value, self._tuples) for op in self.clients if op.f == "write" and op.value is not None]
 
     def changes(self, kind: type) -> bool:
         """Return whether all reads return a `kind` (list or dict), although none was written."""
@@ -81,17 +81,17 @@ class Seen:
     def counts(self) -> bool:
         """Whether the object is a counter, not a set: reads return a number or, without reads, some number is added repeatedly."""
         ops = self.history.ops
-        tuples = answers_by_tuples(ops, READS)
-        reads = (without_key(op.value, tuples) for op in ops if op.is_client and op.f == "read" and op.type == OK)
+        tuples = has_tuple_results(ops, READS)
+        reads = (strip_key(op.value, tuples) for op in ops if op.is_client and op.f == "read" and op.type == OK)
         if (first := next((value for value in reads if value is not None), None)) is not None:
             return not isinstance(first, list)
         added = [op.value for op in ops if op.is_client and op.f == "add" and op.type == OK]
-        numbers = bool(added) and all(type(without_key(value, tuples)) is int for value in added)
+        numbers = bool(added) and all(type(strip_key(value, tuples)) is int for value in added)
         return numbers and len(set(map(str, added))) < len(added)
 
     @cached_property
     def _tuples(self) -> bool:
-        return answers_by_tuples(self.clients, READS)
+        return has_tuple_results(self.clients, READS)
 
 
 def is_read_txn(value: Any) -> bool:

@@ -13,11 +13,11 @@ from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INVOKE, OK, Op
 
-Micro = list[Any]
+SessionMicroOp = list[Any]
 ABORTED_ERROR = "aborted"  # default reason of a failed transaction
-ZERO = 0  # initial value in formats without null: Plume, dbcop
+INITIAL_VALUE = 0  # initial value in formats without null: Plume, dbcop
 
 
 class SessionTxn(NamedTuple):
@@ -25,36 +25,36 @@ class SessionTxn(NamedTuple):
 
     session: int
     outcome: str
-    mops: list[Micro]
+    mops: list[SessionMicroOp]
     error: str | None = None
 
 
-def history_of(txns: Sequence[SessionTxn], first_txn: bool = False) -> History:
+def build_session_history(txns: Sequence[SessionTxn], first_txn: bool = False) -> History:
     """Return the history of these transactions. Those of one session must be adjacent and in order."""
     ops: list[Op] = []
     for session, outcome, mops, error in txns:
-        requested: list[Micro] = [[f, k, v if f == "w" else None] for f, k, v in mops]
+        requested: list[SessionMicroOp] = [[f, k, v if f == "w" else None] for f, k, v in mops]
         ops.append(Op(len(ops), 0, session, INVOKE, "txn", requested))
         ops.append(Op(len(ops), 0, session, outcome, "txn", mops if outcome == OK else requested, error))
-    return History(ops, header_of(first_txn))
+    return History(ops, make_session_header(first_txn))
 
 
-def header_of(first_txn: bool) -> dict[str, Any]:
+def make_session_header(first_txn: bool) -> dict[str, Any]:
     """Return the header of a history of sessions."""
     return {"order": "session", "first_txn": True} if first_txn else {"order": "session"}
 
 
-def initial_zero(txns: Iterable[SessionTxn]) -> None:
+def mark_initial_reads(txns: Iterable[SessionTxn]) -> None:
     """Turn reads of 0 into reads of the initial state (None), except on keys to which 0 is also written."""
     txns = list(txns)
-    written = {k for txn in txns for f, k, v in txn.mops if f == "w" and v == ZERO}
+    written = {k for txn in txns for f, k, v in txn.mops if f == "w" and v == INITIAL_VALUE}
     for txn in txns:
         for mop in txn.mops:
-            if mop[0] == "r" and mop[2] == ZERO and mop[1] not in written:
+            if mop[0] == "r" and mop[2] == INITIAL_VALUE and mop[1] not in written:
                 mop[2] = None
 
 
-def is_first(txn: SessionTxn, txns: Sequence[SessionTxn]) -> bool:
+def is_initial_txn(txn: SessionTxn, txns: Sequence[SessionTxn]) -> bool:
     """Return whether a transaction, alone in its session, sets the initial values: it only writes, and each key of the file once."""
     keys = {k for other in txns for _, k, _ in other.mops}
     return len(txns) > 1 and all(f == "w" for f, _, _ in txn.mops) and len(txn.mops) == len(keys) == len({k for _, k, _ in txn.mops})

@@ -13,14 +13,14 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError, SetupError
+from splitbrain.harness.core.errors import HistoryError, SetupError
 from splitbrain.harness.history import write_edn
 from splitbrain.harness.history.formats.jepsen_edn import HEADER
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
-ENDINGS = {".jsonl": "jsonl", ".json": "json", ".edn": "edn"}
-OF_HEADERS = frozenset({"order", "first_txn", "model"})  # headers that affect the verdict, but cannot be expressed in an array
+FORMAT_BY_SUFFIX = {".jsonl": "jsonl", ".json": "json", ".edn": "edn"}
+VERDICT_HEADERS = frozenset({"order", "first_txn", "model"})  # headers that affect the verdict, but cannot be expressed in an array
 
 
 def write_history(history: History, path: Path, format: str = "") -> str:
@@ -28,8 +28,8 @@ def write_history(history: History, path: Path, format: str = "") -> str:
 
     Raise HistoryError if the format is unknown or cannot express the history, and SetupError if the file cannot be written.
     """
-    chosen = format or ENDINGS.get(path.suffix, "")
-    if chosen == "json" and not format and OF_HEADERS & history.header.keys():
+    chosen = format or FORMAT_BY_SUFFIX.get(path.suffix, "")
+    if chosen == "json" and not format and VERDICT_HEADERS & history.header.keys():
         chosen = "jsonl"
     if chosen not in WRITERS:
         message = f"{chosen!r} is not an output format" if chosen else f"the extension of {path} does not select a format"
@@ -48,7 +48,7 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     return chosen
 
 
-def jsonl(history: History, path: Path) -> Iterable[bytes]:
+def encode_jsonl(history: History, path: Path) -> Iterable[bytes]:
     """Yield our own JSON lines, after a header."""
     encoder = msgspec.json.Encoder(enc_hook=str)
     yield encoder.encode({"splitbrain": 1, **history.header}) + b"\n"
@@ -57,7 +57,7 @@ def jsonl(history: History, path: Path) -> Iterable[bytes]:
         yield encoder.encode_lines(batch)
 
 
-def edn(history: History, path: Path) -> Iterable[bytes]:
+def encode_edn(history: History, path: Path) -> Iterable[bytes]:
     """Yield one EDN map per line."""
     if history.by_sessions:
         raise HistoryError(
@@ -66,10 +66,10 @@ def edn(history: History, path: Path) -> Iterable[bytes]:
         )
     if named := {name: history.header[name] for name in ("model", "consistency") if name in history.header}:
         yield HEADER + msgspec.json.encode(named) + b"\n"  # the operations may not show these; other tools ignore this comment
-    yield from write_edn.lines(history.ops)
+    yield from write_edn.format_edn_lines(history.ops)
 
 
-def json(history: History, path: Path) -> Iterable[bytes]:
+def encode_json_array(history: History, path: Path) -> Iterable[bytes]:
     """Yield one JSON array for elle-cli, omitting empty fields."""
     if history.by_sessions:
         raise HistoryError(
@@ -87,4 +87,4 @@ def json(history: History, path: Path) -> Iterable[bytes]:
     yield b"]\n" if separator != b"[" else b"[]\n"
 
 
-WRITERS: dict[str, Callable[[History, Path], Iterable[bytes]]] = {"jsonl": jsonl, "edn": edn, "json": json}
+WRITERS: dict[str, Callable[[History, Path], Iterable[bytes]]] = {"jsonl": encode_jsonl, "edn": encode_edn, "json": encode_json_array}

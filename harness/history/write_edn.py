@@ -16,54 +16,54 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.history.keys import has_named_key
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 _WORD = re.compile(r"[A-Za-z][A-Za-z0-9*+!?<>=_.-]*\Z")
 _NUMBER = re.compile(r"-?[1-9]\d{0,17}\Z|0\Z")  # map keys that were numbers, which JSON does not support
-_SAFE = re.compile(r"[A-Za-z_*+!?<>=-][A-Za-z0-9*+!?<>=_-]*\Z")  # map keys that can be keywords
+_KEYWORD_KEY = re.compile(r"[A-Za-z_*+!?<>=-][A-Za-z0-9*+!?<>=_-]*\Z")  # map keys that can be keywords
 _PROCESS = re.compile(r"[A-Za-z][\w-]*(?::[\w-]+)*\Z", re.ASCII)
-MICRO = frozenset({"append", "r", "w", "send", "poll"})
+MICRO_OP_NAMES = frozenset({"append", "r", "w", "send", "poll"})
 REGISTER, KV = frozenset({"read", "write", "cas"}), frozenset({"get", "put", "append"})
 _ESCAPES = {"\n": "\\n", "\t": "\\t", "\r": "\\r", '"': '\\"', "\\": "\\\\"}
-LARGE = 20_000  # for fewer, writing in Python is faster than loading the kernel
-BLOCK = 50_000  # converted at a time
+MIN_KERNEL_OPS = 20_000  # for fewer, writing in Python is faster than loading the kernel
+BLOCK_OPS = 50_000  # converted at a time
 _SPECIAL = re.compile(r'[\n\t\r"\\]')
 
 
-def lines(ops: Sequence[Op]) -> Iterable[bytes]:
+def format_edn_lines(ops: Sequence[Op]) -> Iterable[bytes]:
     """Return the operations as EDN, one per line."""
     clients = [op for op in ops if op.is_client]
     keyed = bool(clients) and all(has_named_key(op.value) and len(op.value) == 2 for op in clients)
     fs = {op.f for op in clients} if keyed else set()
     if fs and fs <= KV:
         bare = len(clients) == len(ops) and not any(op.time or op.error or op.node or op.ext for op in ops)
-        return (_kv(op, bare) for op in ops)
+        return (_format_porcupine_line(op, bare) for op in ops)
     tuples = "read" in fs and fs <= REGISTER  # Jepsen's independent keys; `check` recognises them by reads of [key nil]
-    return (_line(op, tuples) for op in ops) if len(ops) < LARGE else _rewritten(ops, tuples)
+    return (_format_line(op, tuples) for op in ops) if len(ops) < MIN_KERNEL_OPS else _format_with_kernel(ops, tuples)
 
 
-def _rewritten(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
+def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
     """Yield the lines by translating JSON with a kernel. Those that it skips are formatted in Python."""
     import numpy as np
 
     try:
-        from splitbrain.harness.compiled.kernels import announce
-        from splitbrain.harness.history.edn_kernels import rewrite
+        from splitbrain.harness.compiled.kernels import announce_compilation
+        from splitbrain.harness.history.arrays.write_edn_kernels import rewrite_json_as_edn
     except RuntimeError:  # no writable folder for compiled code
-        yield from (_line(op, tuples) for op in ops)
+        yield from (_format_line(op, tuples) for op in ops)
         return
-    announce(rewrite, "writing a large history")
+    announce_compilation(rewrite_json_as_edn, "writing a large history")
     encode = msgspec.json.Encoder(enc_hook=str).encode_lines
-    for begin in range(0, len(ops), BLOCK):
-        block = ops[begin : begin + BLOCK]
+    for begin in range(0, len(ops), BLOCK_OPS):
+        block = ops[begin : begin + BLOCK_OPS]
         lines = np.frombuffer(encode(block), np.uint8)
         # EDN adds at most a space after a comma and a colon before a name, so it is never more than twice as long as the JSON.
         out, ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
-        rewrite(lines, tuples, out, ends)
+        rewrite_json_as_edn(lines, tuples, out, ends)
         written, at = out.tobytes(), 0
         for number in np.flatnonzero(np.diff(ends, prepend=0) == 0).tolist():
             yield written[at : ends[number]]
-            yield _line(block[number], tuples)
+            yield _format_line(block[number], tuples)
             at = int(ends[number])
         yield written[at : ends[-1]]
 
@@ -71,59 +71,59 @@ def _rewritten(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
 def compile_kernels() -> None:
     """Compile the kernel for writing large histories, by writing a small one."""
     ops = [Op(0, 0, 0, "invoke", "txn", [["r", 1, None]]), Op(1, 0, 0, "ok", "txn", [["r", 1, [2]]])]
-    assert b"".join(_rewritten(ops, False)) == b"".join(_line(op, False) for op in ops)
+    assert b"".join(_format_with_kernel(ops, False)) == b"".join(_format_line(op, False) for op in ops)
 
 
-def _line(op: Op, tuples: bool) -> bytes:
-    value = f"[{edn(op.value['key'])} {edn(op.value['value'])}]" if tuples and op.is_client else _value(op)
-    f = f", :f {_name(op.f)}" if op.f else ""
-    return _map(f":index {op.index}, :time {op.time}, :type :{op.type}, :process {_process(op)}{f}, :value {value}", op)
+def _format_line(op: Op, tuples: bool) -> bytes:
+    value = f"[{format_edn(op.value['key'])} {format_edn(op.value['value'])}]" if tuples and op.is_client else _format_value(op)
+    f = f", :f {_format_name(op.f)}" if op.f else ""
+    return _format_map(f":index {op.index}, :time {op.time}, :type :{op.type}, :process {_format_process(op)}{f}, :value {value}", op)
 
 
-def _kv(op: Op, bare: bool) -> bytes:
+def _format_porcupine_line(op: Op, bare: bool) -> bytes:
     """Format a line for Porcupine, whose regular expression allows only the fields that it expects."""
     if not has_named_key(op.value):
-        return _line(op, False)
+        return _format_line(op, False)
     key, value = op.value["key"], op.value["value"]
     index_and_time = "" if bare else f":index {op.index}, :time {op.time}, "
-    return _map(f"{index_and_time}:process {_process(op)}, :type :{op.type}, :f :{op.f}, :key {edn(key)}, :value {edn(value)}", op)
+    return _format_map(f"{index_and_time}:process {_format_process(op)}, :type :{op.type}, :f :{op.f}, :key {format_edn(key)}, :value {format_edn(value)}", op)
 
 
-def _map(fields: str, op: Op) -> bytes:
+def _format_map(fields: str, op: Op) -> bytes:
     more = "".join(
-        f", :{name} {edn(field_value)}"
+        f", :{name} {format_edn(field_value)}"
         for name, field_value in (("error", op.error), ("node", op.node), ("ext", op.ext))
         if field_value is not None
     )
     return f"{{{fields}{more}}}\n".encode()
 
 
-def _process(op: Op) -> str:
-    return str(op.process) if isinstance(op.process, int) else f":{op.process}" if _PROCESS.match(op.process) else edn(op.process)
+def _format_process(op: Op) -> str:
+    return str(op.process) if isinstance(op.process, int) else f":{op.process}" if _PROCESS.match(op.process) else format_edn(op.process)
 
 
-def _name(text: str) -> str:
-    return f":{text}" if _WORD.match(text) else edn(text)
+def _format_name(text: str) -> str:
+    return f":{text}" if _WORD.match(text) else format_edn(text)
 
 
-def _value(op: Op) -> str:
+def _format_value(op: Op) -> str:
     value = op.value
-    if isinstance(value, list) and value and all(map(_is_micro, value)):
-        return "[" + " ".join("[" + " ".join([f":{mop[0]}", *map(edn, mop[1:])]) + "]" for mop in value) + "]"
-    return edn(value)
+    if isinstance(value, list) and value and all(map(_is_micro_op, value)):
+        return "[" + " ".join("[" + " ".join([f":{mop[0]}", *map(format_edn, mop[1:])]) + "]" for mop in value) + "]"
+    return format_edn(value)
 
 
-def _is_micro(value: Any) -> bool:
-    return isinstance(value, list) and bool(value) and isinstance(value[0], str) and value[0] in MICRO
+def _is_micro_op(value: Any) -> bool:
+    return isinstance(value, list) and bool(value) and isinstance(value[0], str) and value[0] in MICRO_OP_NAMES
 
 
-def _key(key: Any) -> str:
+def _format_key(key: Any) -> str:
     if not isinstance(key, str):
-        return edn(key)
-    return key if _NUMBER.match(key) else f":{key}" if _SAFE.match(key) else edn(key)
+        return format_edn(key)
+    return key if _NUMBER.match(key) else f":{key}" if _KEYWORD_KEY.match(key) else format_edn(key)
 
 
-def edn(value: Any) -> str:
+def format_edn(value: Any) -> str:
     """Format a JSON value as EDN."""
     if value is None:
         return "nil"
@@ -134,7 +134,7 @@ def edn(value: Any) -> str:
     if isinstance(value, str):
         return f'"{_SPECIAL.sub(lambda found: _ESCAPES[found[0]], value)}"'
     if isinstance(value, dict):
-        return "{" + ", ".join([f"{_key(key)} {edn(item)}" for key, item in value.items()]) + "}"
+        return "{" + ", ".join([f"{_format_key(key)} {format_edn(item)}" for key, item in value.items()]) + "}"
     if isinstance(value, list | tuple):
-        return "[" + " ".join(map(edn, value)) + "]"
-    return edn(str(value))
+        return "[" + " ".join(map(format_edn, value)) + "]"
+    return format_edn(str(value))

@@ -10,55 +10,55 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from typing import Any
 
-from splitbrain.harness.called import some
+from splitbrain.harness.core.aliases import format_name_list
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.verdict import AtEnd, Example, Happened, Loss, Primaries
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.verdict import AtEnd, Example, Happened, Loss, Primaries
+from splitbrain.harness.core.util.formatting import format_count
 
-WROTE, QUOTES = "logged", 2  # label for quoted log lines, in which node names are not replaced; maximum number of quotes
-MOST = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
-KEY = 40  # characters of a key
-SHOWN = 2  # changes of primary, periods or drops that are listed
-LOCK = "held-twice"  # prefix of the lock anomaly types
-NONE = "no fault"  # the staleness checker's label for reads outside any fault
+LOG_LABEL, MAX_QUOTES = "logged", 2  # label for quoted log lines, in which node names are not replaced; maximum number of quotes
+DOMINANT_SHARE = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
+MAX_KEY_CHARS = 40  # characters of a key
+MAX_LISTED = 2  # changes of primary, periods or drops that are listed
+LOCK_ANOMALY_PREFIX = "held-twice"  # prefix of the lock anomaly types
+NO_FAULT = "no fault"  # the staleness checker's label for reads outside any fault
 
 
-def cause(results: Results) -> Iterator[tuple[str, str]]:
+def describe_cause(results: Results) -> Iterator[tuple[str, str]]:
     """Yield (label, text) pairs that say when it went wrong, what happened meanwhile, and what the nodes logged."""
     for at_end in results.at_end:
         if at_end.lost and at_end.lost[0].between_s[1]:  # false for a history without timestamps
             loss = at_end.lost[0]
-            if loss.count >= MOST * at_end.on_no_node:
-                yield "when", _disappeared(at_end, loss)
-                yield "shrank", _shrank(loss)
+            if loss.count >= DOMINANT_SHARE * at_end.on_no_node:
+                yield "when", _describe_loss(at_end, loss)
+                yield "shrank", _describe_drops(loss)
                 if results.coverage:  # only runs have faults; history files do not
                     mentioned = loss.during[:1] or loss.since[:1]
-                    yield "meanwhile", _happened(loss.happened, told=mentioned, held=not loss.shrank)
-                yield WROTE, _wrote(loss.happened, results)
+                    yield "meanwhile", _describe_events(loss.happened, told=mentioned, held=not loss.shrank)
+                yield LOG_LABEL, _quote_logs(loss.happened, results)
                 return
-            moments = _common([each.happened for each in at_end.lost])
+            moments = _describe_common_faults([each.happened for each in at_end.lost])
             yield "when", f"not all at once: at {len(at_end.lost)} different moments at least{moments}"
             break
     example = results.example
     if example is None:
         return
-    if needs_none(example):
+    if needs_no_fault(example):
         yield "meanwhile", "no fault was in place, and none is needed for this"
     else:
         several = example.of > 1 or any(at_end.lost for at_end in results.at_end)
-        if not str(example.kind).startswith(LOCK):  # a lock violation's description already has the times
-            yield "for example" if several else "when", _turned(example)
-        yield "meanwhile", _happened(example.happened, moves=not example.happened.faults) + ("" if _stale(results) else _usually(example))
-        yield "in all", _stale(results)
-    yield WROTE, _wrote(example.happened, results)
+        if not str(example.kind).startswith(LOCK_ANOMALY_PREFIX):  # a lock violation's description already has the times
+            yield "for example" if several else "when", _describe_onset(example)
+        yield "meanwhile", _describe_events(example.happened, moves=not example.happened.faults) + ("" if _describe_stale_reads(results) else _describe_other_cases(example))
+        yield "in all", _describe_stale_reads(results)
+    yield LOG_LABEL, _quote_logs(example.happened, results)
 
 
-def needs_none(example: Example) -> bool:
+def needs_no_fault(example: Example) -> bool:
     """Return whether all reported violations occurred before the first fault, or without any."""
     return example.before == example.of and not example.happened
 
 
-def _common(moments: Sequence[Happened]) -> str:
+def _describe_common_faults(moments: Sequence[Happened]) -> str:
     """Describe the faults that were active at all these moments, or else at how many of them none was."""
     always = sorted(set.intersection(*({*happened.kinds} for happened in moments)))
     if always:
@@ -67,12 +67,12 @@ def _common(moments: Sequence[Happened]) -> str:
     return f", {without} of them with no fault in place" if without else ""
 
 
-def _disappeared(at_end: AtEnd, loss: Loss) -> str:
+def _describe_loss(at_end: AtEnd, loss: Loss) -> str:
     """Describe when the lost items were acknowledged and when they went missing."""
     last_seen, missing = loss.between_s
     first, last = loss.acknowledged_s
     who = "all of them" if loss.count == at_end.on_no_node > 1 else "it" if loss.count == at_end.on_no_node else f"{loss.count:,} of them"
-    by = f" to clients of {some(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
+    by = f" to clients of {format_name_list(list(loss.by))}" if 0 < len(loss.by) <= 2 else ""
     span = f"between {first:.1f} s and {last:.1f} s" if last - first >= 0.1 else f"at {first:.1f} s"
     during = f", during the {loss.during[0]}" if loss.during else f", after the beginning of the {loss.since[0]}" if loss.since else ""
     were = "was" if loss.count == 1 else "were"
@@ -80,37 +80,37 @@ def _disappeared(at_end: AtEnd, loss: Loss) -> str:
     return f"{who} {were} acknowledged{by} {span}{during}; {seen}missing at {missing:.1f} s"
 
 
-def _shrank(loss: Loss) -> str:
+def _describe_drops(loss: Loss) -> str:
     """Describe drops in the nodes' entry counts, as in `n1 from 1,264 to 0 entries between 11.0 s and 12.8 s, n2 and n3 too`."""
     parts = []
-    for moment in loss.shrank[:SHOWN]:
+    for moment in loss.shrank[:MAX_LISTED]:
         worst = min(moment.nodes, key=lambda node: moment.nodes[node][1] - moment.nodes[node][0])
         (before, after), (begin, end) = moment.nodes[worst], moment.between_s
         others = [node for node in moment.nodes if node != worst]
-        too = f", {_and(others)} too" if others else ""
+        too = f", {_join_with_and(others)} too" if others else ""
         parts.append((begin, f"{worst} from {before:,} to {after:,} entries between {begin:.1f} s and {end:.1f} s{too}"))
     more = len(loss.shrank) - len(parts)
-    return "; ".join([text for _, text in sorted(parts)]) + (f"; and {counted(more, 'more time')}" if more else "")
+    return "; ".join([text for _, text in sorted(parts)]) + (f"; and {format_count(more, 'more time')}" if more else "")
 
 
-def _turned(example: Example) -> str:
+def _describe_onset(example: Example) -> str:
     right, wrong = example.between_s
     name = str(example.key)
-    key = f" (key {name if len(name) <= KEY else f'{name[:KEY]}…'})" if example.key is not None else ""
+    key = f" (key {name if len(name) <= MAX_KEY_CHARS else f'{name[:MAX_KEY_CHARS]}…'})" if example.key is not None else ""
     digits = 1 if right is None or wrong - right >= 0.1 else 3
     return (f"right until {right:.{digits}f} s, " if right is not None else "") + f"wrong at {wrong:.{digits}f} s{key}"
 
 
-def _happened(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True) -> str:
+def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True) -> str:
     """Describe the faults and changes of primary around a violation.
 
     `mentioned` lists faults to leave out, `moves` includes changes of primary, and `held` includes how many entries the nodes had then.
     """
     faults = [fault for fault in happened.faults if fault not in told]
-    moved = [move for at, move in enumerate(happened.primaries) if moves and not _goes_on(move, happened.primaries[at + 1 :])]
+    moved = [move for at, move in enumerate(happened.primaries) if moves and not _is_covered_by_next(move, happened.primaries[at + 1 :])]
     parts = [down.text() for down in happened.all_down]
     parts += faults[: max(1, 4 - len(parts) - len(moved))]
-    parts += [f"{_moved(move)} (seen at {move['at_s']:g} s){_lacked(move) if held else ''}" for move in moved[:SHOWN]]
+    parts += [f"{_describe_primary_change(move)} (seen at {move['at_s']:g} s){_describe_entry_counts(move) if held else ''}" for move in moved[:MAX_LISTED]]
     more = len(faults) + len(happened.all_down) + len(moved) + happened.others - len(parts)
     after = f"no fault was active then; the last one before was the {happened.earlier}" if happened.earlier else ""
     if not parts:
@@ -118,7 +118,7 @@ def _happened(happened: Happened, *, told: Sequence[str] = (), moves: bool = Tru
     return "; ".join(parts) + (f"; and {more} more" if more > 0 else "") + (f"; {after}" if after and not told else "")
 
 
-def _lacked(move: dict[str, Any]) -> str:
+def _describe_entry_counts(move: dict[str, Any]) -> str:
     """Describe how many entries each node held at a change of primary, if the counts differed."""
     held = move.get("held") or {}
     if len(set(held.values())) < 2:
@@ -127,45 +127,45 @@ def _lacked(move: dict[str, Any]) -> str:
     return f": {first} held {most:,} entries then, " + ", ".join(f"{node} {entries:,}" for node, entries in others)
 
 
-def _goes_on(move: dict[str, Any], later: Sequence[dict[str, Any]]) -> bool:
+def _is_covered_by_next(move: dict[str, Any], later: Sequence[dict[str, Any]]) -> bool:
     """Return whether the next change's description covers this one, by saying since when there were several primaries."""
     return bool(later) and set(later[0]["now"]) < set(later[0]["before"]) == set(move["now"])
 
 
-def _wrote(happened: Happened, results: Results) -> str:
+def _quote_logs(happened: Happened, results: Results) -> str:
     """Quote the most relevant lines of the nodes' logs."""
-    lines = happened.wrote[:QUOTES]
+    lines = happened.wrote[:MAX_QUOTES]
     return "; ".join(f'{results.nodes.get(line.node, line.node)} at {line.at_s:.1f} s: "{line.text}"' for line in lines)
 
 
-def _moved(move: dict[str, Any]) -> str:
+def _describe_primary_change(move: dict[str, Any]) -> str:
     """Describe a change in the set of nodes that claim to be primary."""
     before, now = move["before"], move["now"]
     if set(now) < set(before):
-        both = f"{_and(before)} had {'both' if len(before) == 2 else 'all'} been primaries since {move.get('since_s', 0):g} s"
-        return f"{both}, then {_and([node for node in before if node not in now])} stopped being one"
+        both = f"{_join_with_and(before)} had {'both' if len(before) == 2 else 'all'} been primaries since {move.get('since_s', 0):g} s"
+        return f"{both}, then {_join_with_and([node for node in before if node not in now])} stopped being one"
     if set(before) < set(now):
-        return f"{_and([node for node in now if node not in before])} became a primary beside {_and(before)}"
-    return f"the primary changed from {_and(before)} to {_and(now)}"
+        return f"{_join_with_and([node for node in now if node not in before])} became a primary beside {_join_with_and(before)}"
+    return f"the primary changed from {_join_with_and(before)} to {_join_with_and(now)}"
 
 
-def several_primaries(periods: Sequence[Primaries]) -> str:
+def describe_multiple_primaries(periods: Sequence[Primaries]) -> str:
     """Describe the longest periods with several primaries, as in `n1 and n3 both claimed to be primary from 20.0 s to 35.0 s`."""
-    longest = sorted(periods, key=lambda period: period.from_s - (inf if period.to_s is None else period.to_s))[:SHOWN]
+    longest = sorted(periods, key=lambda period: period.from_s - (inf if period.to_s is None else period.to_s))[:MAX_LISTED]
     parts = []
     for period in sorted(longest, key=lambda period: period.from_s):
         until = "the last poll" if period.to_s is None else f"{period.to_s:.1f} s"
-        who = f"{_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
+        who = f"{_join_with_and(period.nodes)} {'both' if len(period.nodes) == 2 else 'all'}"
         usual = f" (the run began with {period.usual} primaries)" if period.usual > 1 else ""
         parts.append(f"{who} claimed to be primary from {period.from_s:.1f} s to {until}{usual}")
-    return "; ".join(parts) + (f"; and {counted(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
+    return "; ".join(parts) + (f"; and {format_count(more, 'more time')}" if (more := len(periods) - len(longest)) else "")
 
 
-def _and(nodes: Sequence[str]) -> str:
+def _join_with_and(nodes: Sequence[str]) -> str:
     return " and ".join(filter(None, [", ".join(nodes[:-1]), *nodes[-1:]]))
 
 
-def _usually(example: Example) -> str:
+def _describe_other_cases(example: Example) -> str:
     """Describe whether the reported violations had a fault in common, or occurred without one."""
     without = example.during.get("", 0)
     if example.of < 2 or example.of == without:
@@ -178,7 +178,7 @@ def _usually(example: Example) -> str:
     return f"; a {always[0]} fault was in place in each of the {example.of} reported cases" if always else ""
 
 
-def _stale(results: Results) -> str:
+def _describe_stale_reads(results: Results) -> str:
     """Describe which node served most stale reads, and how many occurred during each kind of fault."""
     facts = (results.checkers.get("staleness") or {}).get("facts") or {}
     count, during = facts.get("behind", 0), {name: each["behind"] for name, each in (facts.get("faults") or {}).items() if each["behind"]}
@@ -186,7 +186,7 @@ def _stale(results: Results) -> str:
         return ""
     nodes = {name: each["behind"] for name, each in facts.get("nodes", {}).items()}
     worst = max(nodes, key=lambda node: nodes[node], default="")
-    parts = [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"] if len(nodes) > 1 and nodes[worst] >= MOST * count else []
+    parts = [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"] if len(nodes) > 1 and nodes[worst] >= DOMINANT_SHARE * count else []
     first = f" ({facts['before']:,} before the first)" if facts.get("before") else ""
-    counts = [f"{number:,} {f'without any{first}' if name == NONE else f'during a {name} fault'}" for name, number in during.items()]
-    return "; ".join([*parts, some(counts)])
+    counts = [f"{number:,} {f'without any{first}' if name == NO_FAULT else f'during a {name} fault'}" for name, number in during.items()]
+    return "; ".join([*parts, format_name_list(counts)])

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 WIDTH, HEIGHT = 860, 320
 LEFT, RIGHT, TOP, BOTTOM = 70, 110, 40, 40
-NAME = 15  # longer labels keep their end, where container names of one project differ
+MAX_LABEL_CHARS = 15  # longer labels keep their end, where container names of one project differ
 COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#000000")
 Points = Sequence[tuple[float, float]]
 
@@ -37,30 +37,30 @@ class Scale(NamedTuple):
         return round(self.start + (value - self.low) / (self.high - self.low) * (self.end - self.start), 1)
 
 
-def line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Points], bands: Sequence[Band] = ()) -> str:
+def draw_line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Points], bands: Sequence[Band] = ()) -> str:
     """Return the chart as SVG. Without points it shows a notice instead."""
     points = [point for line in lines.values() for point in line]
     if not points:
-        return _svg(title, [_text(WIDTH / 2, HEIGHT / 2, "nothing was measured", "middle")])
+        return _wrap_svg(title, [_draw_text(WIDTH / 2, HEIGHT / 2, "nothing was measured", "middle")])
     xs, ys = ([point[axis] for point in points] for axis in (0, 1))
     x = Scale(min(xs), max(max(xs), min(xs) + 1e-9), LEFT, WIDTH - RIGHT)
     low, high = min(0.0, *ys), max(0.0, *ys)
     margin = max((high - low) * 0.05, 0.5)
     y = Scale(low - margin, high + margin, HEIGHT - BOTTOM, TOP)
-    elements = [part for band in bands for part in _band(band, x)]
-    elements += [*_axis(x, y, x_unit, y_unit)]
+    elements = [part for band in bands for part in _draw_band(band, x)]
+    elements += [*_draw_axes(x, y, x_unit, y_unit)]
     for number, (name, line) in enumerate(lines.items()):
         colour = COLOURS[number % len(COLOURS)]
         path = " ".join(f"{x.at(a)},{y.at(b)}" for a, b in line)
         dashes = f' stroke-dasharray="{max(4, 16 - 4 * number)} {8 * number}"' if number else ""  # so that lines below stay visible
         elements.append(f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>')
         elements.append(
-            _text(WIDTH - RIGHT + 10, TOP + 14 + 18 * number, name if len(name) <= NAME else f"…{name[1 - NAME :]}", "start", colour)
+            _draw_text(WIDTH - RIGHT + 10, TOP + 14 + 18 * number, name if len(name) <= MAX_LABEL_CHARS else f"…{name[1 - MAX_LABEL_CHARS :]}", "start", colour)
         )
-    return _svg(title, elements)
+    return _wrap_svg(title, elements)
 
 
-def ticks(low: float, high: float, most: int = 6) -> list[float]:
+def choose_ticks(low: float, high: float, most: int = 6) -> list[float]:
     """Return round numbers between two values, in steps of 1, 2 or 5 times a power of ten."""
     rough = (high - low) / most
     power = 10.0 ** math.floor(math.log10(rough))
@@ -68,28 +68,28 @@ def ticks(low: float, high: float, most: int = 6) -> list[float]:
     return [round(step * count, 9) for count in range(math.ceil(low / step), math.floor(high / step) + 1)]
 
 
-def _band(band: Band, x: Scale) -> Iterator[str]:
+def _draw_band(band: Band, x: Scale) -> Iterator[str]:
     start, end = (x.at(min(max(edge, x.low), x.high)) for edge in (band.start, band.end))
     yield f'<rect x="{start}" y="{TOP}" width="{round(end - start, 1)}" height="{HEIGHT - TOP - BOTTOM}" fill="#eeeeee"/>'
-    yield _text(start + 4, TOP + 14, band.name, "start", "#777777")
+    yield _draw_text(start + 4, TOP + 14, band.name, "start", "#777777")
 
 
-def _axis(x: Scale, y: Scale, x_unit: str, y_unit: str) -> Iterator[str]:
-    for value in ticks(y.low, y.high):
+def _draw_axes(x: Scale, y: Scale, x_unit: str, y_unit: str) -> Iterator[str]:
+    for value in choose_ticks(y.low, y.high):
         grid_colour = "#777777" if value == 0 else "#dddddd"
         yield f'<line x1="{LEFT}" x2="{WIDTH - RIGHT}" y1="{y.at(value)}" y2="{y.at(value)}" stroke="{grid_colour}"/>'
-        yield _text(LEFT - 6, y.at(value) + 4, f"{value:g}", "end")
-    for value in ticks(x.low, x.high, 10):
-        yield _text(x.at(value), HEIGHT - BOTTOM + 18, f"{value:g}", "middle")
-    yield _text(LEFT - 6, TOP - 8, y_unit, "end")
-    yield _text(WIDTH - RIGHT, HEIGHT - 6, x_unit, "end")
+        yield _draw_text(LEFT - 6, y.at(value) + 4, f"{value:g}", "end")
+    for value in choose_ticks(x.low, x.high, 10):
+        yield _draw_text(x.at(value), HEIGHT - BOTTOM + 18, f"{value:g}", "middle")
+    yield _draw_text(LEFT - 6, TOP - 8, y_unit, "end")
+    yield _draw_text(WIDTH - RIGHT, HEIGHT - 6, x_unit, "end")
 
 
-def _text(x: float, y: float, words: str, anchor: str, colour: str = "#333333") -> str:
+def _draw_text(x: float, y: float, words: str, anchor: str, colour: str = "#333333") -> str:
     return f'<text x="{x}" y="{y}" text-anchor="{anchor}" fill="{colour}">{html.escape(words)}</text>'
 
 
-def _svg(title: str, parts: Sequence[str]) -> str:
+def _wrap_svg(title: str, parts: Sequence[str]) -> str:
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="12">'
     background = f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>'
-    return "\n".join([head, f"<title>{html.escape(title)}</title>", background, _text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"
+    return "\n".join([head, f"<title>{html.escape(title)}</title>", background, _draw_text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"

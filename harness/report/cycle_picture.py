@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.core.verdict import Anomaly
 
 if TYPE_CHECKING:
     import networkx
 
-OUTCOMES = {"ok": "#0058ad", "info": "#ac6e00", "fail": "#a50053"}
-KINDS = {"ww": "#c02700", "wr": "#c000a5", "rw": "#5b00c0", "process": "#00a0a0", "realtime": "#0050c0", "demand": "#6e6e00"}
-OTHER = "#404040"
+OUTCOME_COLOURS = {"ok": "#0058ad", "info": "#ac6e00", "fail": "#a50053"}
+EDGE_COLOURS = {"ww": "#c02700", "wr": "#c000a5", "rw": "#5b00c0", "process": "#00a0a0", "realtime": "#0050c0", "demand": "#6e6e00"}
+DEFAULT_COLOUR = "#404040"
 
 
 class Drawing(NamedTuple):
@@ -29,7 +29,7 @@ class Drawing(NamedTuple):
     edges: list[dict[str, Any]]
 
 
-def drawings(anomaly: Anomaly) -> list[Drawing]:
+def list_drawings(anomaly: Anomaly) -> list[Drawing]:
     """Return an anomaly's cycles: one, or one for each possible write order. Return [] if it is not a cycle of transactions."""
     witness = anomaly.witness
     if not witness.get("txns"):
@@ -41,7 +41,7 @@ def drawings(anomaly: Anomaly) -> list[Drawing]:
     return found + [Drawing(f"{anomaly.type}: cycle {at} of {len(cycles)}", one["edges"]) for at, one in enumerate(cycles, 1)]
 
 
-def cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
+def build_cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
     """Build the graph of one cycle.
 
     Nodes have process, ops, outcome and value. Edges have kind, why, assumed and `ports`: the indices of the micro-operations at both ends,
@@ -57,54 +57,54 @@ def cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGraph:
             graph.add_node(txn["name"], **{field: txn[field] for field in ("process", "ops", "outcome", "value")})
             values[txn["name"]] = txn["value"]
     for edge in drawing.edges:
-        ports = (_port(values[edge["from"]], edge, edge["kind"] == "rw"), _port(values[edge["to"]], edge, edge["kind"] == "wr"))
+        ports = (_find_port(values[edge["from"]], edge, edge["kind"] == "rw"), _find_port(values[edge["to"]], edge, edge["kind"] == "wr"))
         graph.add_edge(edge["from"], edge["to"], kind=edge["kind"], why=edge["why"], assumed=bool(edge.get("assumed")), ports=ports)
     return graph
 
 
-def _port(value: list[list[Any]], edge: dict[str, Any], reads: bool) -> int | None:
+def _find_port(value: list[list[Any]], edge: dict[str, Any], reads: bool) -> int | None:
     """Return the index of the micro-operation that an edge attaches to: the read or write of its key, preferring the one with its value."""
     if edge["kind"] not in ("ww", "wr", "rw"):
         return None
-    of_key = [at for at, (f, key, _) in enumerate(value) if _same(key, edge["key"]) and (f == "r") == reads]
+    of_key = [at for at, (f, key, _) in enumerate(value) if _is_same_json(key, edge["key"]) and (f == "r") == reads]
     held = edge.get("before") if edge["kind"] == "rw" and reads and "before" in edge else edge.get("value")
-    exact = [at for at in of_key if _same(value[at][2], held)]
+    exact = [at for at in of_key if _is_same_json(value[at][2], held)]
     chosen = exact or of_key
     return chosen[-1] if chosen else None
 
 
-def _same(a: Any, b: Any) -> bool:
+def _is_same_json(a: Any, b: Any) -> bool:
     return type(a) is type(b) and bool(msgspec.json.encode(a, order="deterministic") == msgspec.json.encode(b, order="deterministic"))
 
 
-def dot(anomalies: Sequence[Anomaly]) -> str:
+def format_dot(anomalies: Sequence[Anomaly]) -> str:
     """Return all cycles of these anomalies in Graphviz's DOT language, one graph each, or "" if there are none."""
-    return "\n".join(_digraph(cycle_graph(anomaly, drawing)) for anomaly in anomalies for drawing in drawings(anomaly))
+    return "\n".join(_format_digraph(build_cycle_graph(anomaly, drawing)) for anomaly in anomalies for drawing in list_drawings(anomaly))
 
 
-def _digraph(graph: networkx.MultiDiGraph) -> str:
-    title = _quoted(graph.graph["title"])
+def _format_digraph(graph: networkx.MultiDiGraph) -> str:
+    title = _quote(graph.graph["title"])
     lines = [f"digraph {title} {{", f"  label={title}; node [shape=plaintext, fontname=monospace]; edge [fontname=monospace];"]
     for name, attributes in graph.nodes(data=True):
         rows = "".join(
-            f'<tr><td port="m{at}">{html.escape(_text(mop, attributes["outcome"]))}</td></tr>' for at, mop in enumerate(attributes["value"])
+            f'<tr><td port="m{at}">{html.escape(_format_mop(mop, attributes["outcome"]))}</td></tr>' for at, mop in enumerate(attributes["value"])
         )
         head = f"{name}: process {attributes['process']}, {' '.join(f'#{op}' for op in attributes['ops'])}"
-        colour = OUTCOMES[attributes["outcome"]]
+        colour = OUTCOME_COLOURS[attributes["outcome"]]
         lines.append(f'  {name} [label=<<table border="1" cellborder="0" color="{colour}"><tr><td><b>{head}</b></td></tr>{rows}</table>>];')
     for source, target, attributes in graph.edges(data=True):
         ends = (f"{name}:m{port}" if port is not None else name for name, port in zip((source, target), attributes["ports"], strict=True))
-        colour = KINDS.get(attributes["kind"], OTHER)
+        colour = EDGE_COLOURS.get(attributes["kind"], DEFAULT_COLOUR)
         style = ", style=dashed" if attributes["assumed"] else ""
-        tip = f", tooltip={_quoted(attributes['why'])}"
+        tip = f", tooltip={_quote(attributes['why'])}"
         lines.append(f'  {" -> ".join(ends)} [label="{attributes["kind"]}", color="{colour}", fontcolor="{colour}"{tip}{style}];')
     return "\n".join([*lines, "}"]) + "\n"
 
 
-def _quoted(text: str) -> str:
+def _quote(text: str) -> str:
     return '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
-def _text(mop: list[Any], outcome: str) -> str:
+def _format_mop(mop: list[Any], outcome: str) -> str:
     f, key, value = mop
     return f"{f} {key} {value if value is not None else 'null' if f == 'w' or outcome == 'ok' else '?'}"

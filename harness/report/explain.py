@@ -12,16 +12,16 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.naming import LOGGED
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.report.summary import WIDTH
-from splitbrain.harness.verdict import Anomaly
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.util.formatting import escape_line
 
-BARS = 56  # columns of the picture
-BLOCK = 4096  # operations decoded at a time
-MOST = 40  # operations that are drawn and listed
-IN_TIME = "In time (to the right; … is an unknown end):"
+TIMELINE_COLUMNS = 56  # columns of the picture
+DECODE_BATCH = 4096  # operations decoded at a time
+MAX_OPERATIONS = 40  # operations that are drawn and listed
+TIMELINE_HEADING = "In time (to the right; … is an unknown end):"
 
 
 class Bar(NamedTuple):
@@ -33,57 +33,57 @@ class Bar(NamedTuple):
     end: int | None
 
 
-def explain(anomaly: Anomaly, history: History) -> str:
+def explain_anomaly(anomaly: Anomaly, history: History) -> str:
     """Return everything that is known about an anomaly, as text."""
     name = f"{anomaly.type} ({anomaly.kind})" if anomaly.kind else anomaly.type
-    lines = [name + (f", key {_key(anomaly.key)}" if anomaly.key is not None else ""), ""]
-    lines += textwrap.wrap(printable(anomaly.message), WIDTH, initial_indent="  ", subsequent_indent="  ")
-    ops = _ops(history, _quoted(anomaly))
-    bars = bars_of(ops)
+    lines = [name + (f", key {_format_key(anomaly.key)}" if anomaly.key is not None else ""), ""]
+    lines += textwrap.wrap(escape_line(anomaly.message), WIDTH, initial_indent="  ", subsequent_indent="  ")
+    ops = _load_ops(history, _list_cited_indices(anomaly))
+    bars = build_bars(ops)
     if len(bars) > 1:
-        order = "By session (one after the other within each; between sessions nothing is known):" if history.by_sessions else IN_TIME
-        lines += ["", f"  {order}", "", *(f"  {line}" for line in picture(bars))]
+        order = "By session (one after the other within each; between sessions nothing is known):" if history.by_sessions else TIMELINE_HEADING
+        lines += ["", f"  {order}", "", *(f"  {line}" for line in draw_timeline(bars))]
     if ops:
-        lines += ["", "  The operations, by their number in the history:", "", *(f"  {line}" for line in listed(ops))]
+        lines += ["", "  The operations, by their number in the history:", "", *(f"  {line}" for line in format_op_list(ops))]
         if len(anomaly.ops) > len(ops):
             lines.append(f"  … and {len(anomaly.ops) - len(ops)} more")
     if explanation := anomaly.witness.get("story"):
         lines += ["", "  The same in the words of the model:", ""]
         lines += textwrap.wrap(str(explanation), WIDTH, initial_indent="    ", subsequent_indent="    ")
-    lines += _edges(anomaly.witness)
-    lines += _states(anomaly.witness)
+    lines += _format_edges(anomaly.witness)
+    lines += _format_states(anomaly.witness)
     if anomaly.rules_out:
-        lines += ["", *_wrapped("  It rules out: ", anomaly.rules_out)]
+        lines += ["", *_wrap_list("  It rules out: ", anomaly.rules_out)]
     for assumption in anomaly.rests_on:
         lines += ["", *textwrap.wrap(f"It rests on a convention: {assumption}", WIDTH, initial_indent="  ", subsequent_indent="  ")]
     if anomaly.faults:
         parts = [down.text() for down in anomaly.all_down] + anomaly.faults
         lines += ["", "  Faults that were active then, the likeliest causes first:", *(f"    {fault}" for fault in parts)]
     if anomaly.wrote:
-        lines += ["", "  What the nodes wrote to their logs then:", *(f"    {line}" for line in logged(anomaly))]
-    return "\n".join(map(printable, lines))
+        lines += ["", "  What the nodes wrote to their logs then:", *(f"    {line}" for line in format_log_quotes(anomaly))]
+    return "\n".join(map(escape_line, lines))
 
 
-def logged(anomaly: Anomaly) -> list[str]:
+def format_log_quotes(anomaly: Anomaly) -> list[str]:
     """Return the node log lines that the anomaly quotes, in time order."""
-    return [f"{line.node} at {line.at_s:.1f} s{LOGGED}{line.text}" for line in sorted(anomaly.wrote, key=lambda line: line.at_s)]
+    return [f"{line.node} at {line.at_s:.1f} s{LOGGED_MARKER}{line.text}" for line in sorted(anomaly.wrote, key=lambda line: line.at_s)]
 
 
-def operations(anomaly: Anomaly, history: History) -> list[Bar]:
+def list_anomaly_bars(anomaly: Anomaly, history: History) -> list[Bar]:
     """Return the client operations that an anomaly cites, in invocation order."""
-    return bars_of(_ops(history, _quoted(anomaly)))
+    return build_bars(_load_ops(history, _list_cited_indices(anomaly)))
 
 
-def _quoted(anomaly: Anomaly) -> list[int]:
-    return list(dict.fromkeys([*anomaly.ops[: 2 * MOST], *anomaly.failed]))
+def _list_cited_indices(anomaly: Anomaly) -> list[int]:
+    return list(dict.fromkeys([*anomaly.ops[: 2 * MAX_OPERATIONS], *anomaly.failed]))
 
 
-def label(bar: Bar) -> str:
+def format_bar_label(bar: Bar) -> str:
     """Return a label such as `process 3 on n1  write 7`."""
-    return f"{_who(bar.invoke)}  {_what(bar)}"
+    return f"{_format_process(bar.invoke)}  {_format_operation(bar)}"
 
 
-def _ops(history: History, indices: Sequence[int]) -> list[Op]:
+def _load_ops(history: History, indices: Sequence[int]) -> list[Op]:
     """Return the operations at these indices, plus the completions of invocations that are cited without one."""
     quoted = [history.ops[index : index + 1][0] for index in indices if 0 <= index < len(history)]
     seen = {op.index for op in quoted}
@@ -95,27 +95,27 @@ def _ops(history: History, indices: Sequence[int]) -> list[Op]:
             last[op.process] = op.index
         elif op.process in last:
             unpaired.discard(last[op.process])
-    return quoted + [op for op in _completions(history, unpaired) if op.index not in seen]
+    return quoted + [op for op in _find_completions(history, unpaired) if op.index not in seen]
 
 
-def _completions(history: History, unpaired: set[int]) -> list[Op]:
+def _find_completions(history: History, unpaired: set[int]) -> list[Op]:
     """Return the completions of these invocations, where they exist. This scans the history once, up to the last of them."""
     open_: dict[int | str, int] = {}
     found: list[Op] = []
     at = min(unpaired, default=len(history))
     while unpaired and at < len(history):
-        for op in history.ops[at : at + BLOCK]:  # reads only as much of a large history as needed
+        for op in history.ops[at : at + DECODE_BATCH]:  # reads only as much of a large history as needed
             if op.type == INVOKE and op.index in unpaired:
                 open_[op.process] = op.index
             elif (begun := open_.pop(op.process, None)) is not None:
                 unpaired.discard(begun)
                 if op.type != INVOKE:
                     found.append(op)
-        at += BLOCK
+        at += DECODE_BATCH
     return found
 
 
-def bars_of(ops: Sequence[Op]) -> list[Bar]:
+def build_bars(ops: Sequence[Op]) -> list[Bar]:
     """Pair invocations with their completions, and return the bars in invocation order."""
     rank = {index: at for at, index in enumerate(sorted(op.index for op in ops))}
     open_: dict[int | str, Op] = {}
@@ -129,11 +129,11 @@ def bars_of(ops: Sequence[Op]) -> list[Bar]:
     return sorted(bars, key=lambda bar: bar.begin)
 
 
-def picture(bars: Sequence[Bar]) -> Iterable[str]:
+def draw_timeline(bars: Sequence[Bar]) -> Iterable[str]:
     """Yield a line for each operation, with its label and its interval relative to the others."""
     last = max([bar.begin for bar in bars] + [bar.end for bar in bars if bar.end is not None])
-    step = min(6.0, (BARS - 4) / max(1, last))
-    labels = [label(bar) for bar in bars]
+    step = min(6.0, (TIMELINE_COLUMNS - 4) / max(1, last))
+    labels = [format_bar_label(bar) for bar in bars]
     width = min(52, max(map(len, labels)))
     for bar, bar_label in zip(bars, labels, strict=True):
         begin = round(bar.begin * step)
@@ -142,41 +142,41 @@ def picture(bars: Sequence[Bar]) -> Iterable[str]:
         yield f"{bar_label[:width]:<{width}}  {line}"
 
 
-def listed(ops: Iterable[Op]) -> Iterable[str]:
+def format_op_list(ops: Iterable[Op]) -> Iterable[str]:
     """Yield a line for each history entry, with its index, time, process and content."""
     ops = sorted(ops, key=lambda op: op.index)
     timed = any(op.time for op in ops)
     for op in ops:
-        error = f"  error {_short(op.error)}" if op.error is not None else ""
+        error = f"  error {_format_value(op.error)}" if op.error is not None else ""
         time = f"{op.time / 1e9:>10.4f} s  " if timed else ""
-        yield f"#{op.index:<8} {time}{_who(op):<18} {op.type:<6} {op.f} {_short(op.value)}{error}"
+        yield f"#{op.index:<8} {time}{_format_process(op):<18} {op.type:<6} {op.f} {_format_value(op.value)}{error}"
 
 
-def _who(op: Op) -> str:
+def _format_process(op: Op) -> str:
     return f"process {op.process}" + (f" on {op.node}" if op.node else "")
 
 
-def _what(bar: Bar) -> str:
+def _format_operation(bar: Bar) -> str:
     invocation, done = bar.invoke, bar.done
     value = done.value if done is not None and done.value is not None else invocation.value
     outcome = "" if done is not None and done.type == OK else " ?" if done is None or done.type != "fail" else " failed"
     plain = invocation.value is not None and not isinstance(invocation.value, list | dict)
-    argument = f"{_short(invocation.value, 16)} → " if plain and _short(value) != _short(invocation.value) else ""
-    return f"{invocation.f} {argument}{_short(value, 34)}{outcome}"
+    argument = f"{_format_value(invocation.value, 16)} → " if plain and _format_value(value) != _format_value(invocation.value) else ""
+    return f"{invocation.f} {argument}{_format_value(value, 34)}{outcome}"
 
 
-def _key(key: Any) -> str:
-    return key if isinstance(key, str) else _short(key, 40)
+def _format_key(key: Any) -> str:
+    return key if isinstance(key, str) else _format_value(key, 40)
 
 
-def _short(value: Any, most: int = 90) -> str:
+def _format_value(value: Any, most: int = 90) -> str:
     if isinstance(value, dict) and value.keys() == {"key", "value"}:
-        return f"{_key(value['key'])}: {_short(value['value'], most)}"
+        return f"{_format_key(value['key'])}: {_format_value(value['value'], most)}"
     text = msgspec.json.encode(value, enc_hook=str).decode()
     return text if len(text) <= most else f"{text[: most - 15]}…{text[-12:]}"
 
 
-def _edges(witness: dict[str, Any]) -> list[str]:
+def _format_edges(witness: dict[str, Any]) -> list[str]:
     edges = witness.get("edges") or []
     if not edges:
         return []
@@ -189,17 +189,17 @@ def _edges(witness: dict[str, Any]) -> list[str]:
     return [*lines, f"    so {first} comes before itself."]
 
 
-def _states(witness: dict[str, Any]) -> list[str]:
+def _format_states(witness: dict[str, Any]) -> list[str]:
     """Describe the possible states before the failing window, and why each candidate operation can or cannot come next."""
     lines: list[str] = []
     if starts := witness.get("starts"):
         lines += ["", "  What was possible before these operations:"]
-        for start in starts[:MOST]:
-            acted = f", after {_names(start['acted'])} had acted" if start.get("acted") else ""
+        for start in starts[:MAX_OPERATIONS]:
+            acted = f", after {_format_indices(start['acted'])} had acted" if start.get("acted") else ""
             lines.append(f"    it {start['state']}{acted}")
     if following := witness.get("next"):
         lines += ["", f"  Which of them could act next, before #{witness.get('stuck', '?')} returns:"]
-        for one in following[:MOST]:
+        for one in following[:MAX_OPERATIONS]:
             parts = [f"where it {state}" for state in one.get("possible", [])[:4]]
             refused = [f"not where it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:4]]
             text = f"#{one['call']}: {'; '.join([*parts, *refused]) or 'nowhere'}"
@@ -207,9 +207,9 @@ def _states(witness: dict[str, Any]) -> list[str]:
     return lines
 
 
-def _names(calls: Sequence[int]) -> str:
+def _format_indices(calls: Sequence[int]) -> str:
     return ", ".join(f"#{call}" for call in calls)
 
 
-def _wrapped(head: str, names: Sequence[str]) -> list[str]:
+def _wrap_list(head: str, names: Sequence[str]) -> list[str]:
     return textwrap.wrap(head + ", ".join(names), WIDTH, subsequent_indent=" " * len(head), break_on_hyphens=False)

@@ -9,20 +9,20 @@ import contextlib
 import sys
 from collections.abc import Iterator
 
-from splitbrain.harness.errors import SplitbrainError, short
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.errors import SplitbrainError, summarize_error
+from splitbrain.harness.core.util.formatting import escape_line
 
 _printed: set[tuple[str, str]] = set()  # several reports of one run have the same parts
 
 
 @contextlib.contextmanager
-def isolated(what: str, path: str) -> Iterator[list[str]]:
+def isolate_failure(what: str, path: str) -> Iterator[list[str]]:
     """Catch any failure of the block, and yield a list that then holds its description. `path` is the checked run or file."""
     failures: list[str] = []
     try:
         yield failures
     except (Exception, SystemExit) as error:  # a panel may be third-party code
-        failures.append(printable(f"{what} failed: {describe_error(error)}"))
+        failures.append(escape_line(f"{what} failed: {describe_error(error)}"))
         if (path, failures[0]) not in _printed:
             _printed.add((path, failures[0]))
             with contextlib.suppress(OSError):  # stderr may be on the full disk
@@ -38,4 +38,4 @@ def describe_error(error: BaseException) -> str:
     """Describe an exception in one line."""
     if isinstance(error, SplitbrainError):
         return error.seen
-    return error.strerror if isinstance(error, OSError) and error.strerror and not isinstance(error, FileNotFoundError) else short(error)
+    return error.strerror if isinstance(error, OSError) and error.strerror and not isinstance(error, FileNotFoundError) else summarize_error(error)

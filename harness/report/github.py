@@ -9,31 +9,31 @@ import os
 import sys
 from collections.abc import Sequence
 
-from splitbrain.harness.report.markdown import block
-from splitbrain.harness.report.summary import labels, summary
+from splitbrain.harness.report.markdown import format_code_block
+from splitbrain.harness.report.summary import build_summary_parts, format_summary
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.util.formatting import escape_line
 
 
-def tell_github(judged: Sequence[Results]) -> None:
+def report_to_github(judged: Sequence[Results]) -> None:
     """Print an annotation for each verdict that is not valid, and add all to the job's summary."""
-    if not in_job():
+    if not is_github_job():
         return
     for results in judged:
         if results.valid is not True:
-            print(annotation("error" if results.valid is False else "warning", results.error or labels(results)[0][1]), flush=True)
+            print(format_annotation("error" if results.valid is False else "warning", results.error or build_summary_parts(results)[0][1]), flush=True)
     add_to_summary(judged)
 
 
-def in_job() -> bool:
+def is_github_job() -> bool:
     """Return whether this process runs in a GitHub Actions job."""
     return os.environ.get("GITHUB_ACTIONS") == "true"
 
 
-def annotation(kind: str, text: str, file: str = "", line: int = 0) -> str:
+def format_annotation(kind: str, text: str, file: str = "", line: int = 0) -> str:
     """Return the workflow command for an error or warning annotation, optionally at a line of a file."""
-    place = f"file={_escaped(file).replace(',', '%2C').replace(':', '%3A')},line={line}," if file else ""
-    return f"::{kind} {place}title=Splitbrain::{_escaped(text)}"
+    place = f"file={_escape(file).replace(',', '%2C').replace(':', '%3A')},line={line}," if file else ""
+    return f"::{kind} {place}title=Splitbrain::{_escape(text)}"
 
 
 def add_to_summary(judged: Sequence[Results]) -> None:
@@ -43,12 +43,12 @@ def add_to_summary(judged: Sequence[Results]) -> None:
     try:
         with open(path, "a", encoding="utf-8") as file:
             for results in judged:
-                file.write("\n".join(["", *block(results.error.split("\n") if results.error else summary(results)), ""]))
+                file.write("\n".join(["", *format_code_block(results.error.split("\n") if results.error else format_summary(results)), ""]))
     except OSError as error:
         print(f"the job's summary {path} cannot be written: {error.strerror}", file=sys.stderr)
 
 
-def _escaped(text: str) -> str:
+def _escape(text: str) -> str:
     """Escape text for a workflow command."""
-    lines = "\n".join(printable(line) for line in text.splitlines())
+    lines = "\n".join(escape_line(line) for line in text.splitlines())
     return lines.replace("%", "%25").replace("\r", "%0D").replace("\n", "%0A")

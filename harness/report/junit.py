@@ -11,10 +11,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from xml.etree import ElementTree
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.masking import mask_distinctive
-from splitbrain.harness.report.summary import labels
-from splitbrain.harness.report.text import verdict_text
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import mask_distinctive
+from splitbrain.harness.report.summary import build_summary_parts
+from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 
@@ -29,15 +29,15 @@ def write_junit(path: Path, judged: Sequence[tuple[Results, float]], name: str =
     suite = ElementTree.Element("testsuite", {"name": "splitbrain", "skipped": "0", **counts})
     for results, took in judged:
         case = ElementTree.SubElement(
-            suite, "testcase", {"classname": "splitbrain", "name": _text(name or results.path), "time": f"{took:.3f}"}
+            suite, "testcase", {"classname": "splitbrain", "name": _sanitize(name or results.path), "time": f"{took:.3f}"}
         )
         if results.error:
-            _put(case, "error", results.error, results.error.splitlines()[0], "error")
+            _add_child(case, "error", results.error, results.error.splitlines()[0], "error")
         elif results.valid is True:
-            _put(case, "system-out", verdict_text(results))
+            _add_child(case, "system-out", format_verdict(results))
         else:
-            kind, first = "failure" if results.valid is False else "error", labels(results)[0][1].partition(": ")[2]
-            _put(case, kind, verdict_text(results), first, ", ".join(results.broken) or str(results.valid))
+            kind, first = "failure" if results.valid is False else "error", build_summary_parts(results)[0][1].partition(": ")[2]
+            _add_child(case, kind, format_verdict(results), first, ", ".join(results.broken) or str(results.valid))
     root = ElementTree.Element("testsuites", counts)
     root.append(suite)
     try:
@@ -46,7 +46,7 @@ def write_junit(path: Path, judged: Sequence[tuple[Results, float]], name: str =
         raise UsageError(f"{path} cannot be written: {error.strerror}", way_out="--junit FILE needs a folder that exists") from error
 
 
-def name_of_run(plan: Plan) -> str:
+def make_test_case_name(plan: Plan) -> str:
     """Return a test name that stays the same when a run is repeated: its target or project, workload and faults."""
     file, colon, cls = plan.target.partition(":")
     faults = ", ".join([*plan.nemesis, *([f"schedule {Path(plan.schedule).name}"] if plan.schedule else [])])
@@ -54,10 +54,10 @@ def name_of_run(plan: Plan) -> str:
     return " ".join(part for part in parts if part)
 
 
-def _put(case: ElementTree.Element, kind: str, text: str, message: str = "", type_: str = "") -> None:
-    attributes = {"message": _text(message), "type": type_} if type_ else {}
-    ElementTree.SubElement(case, kind, attributes).text = _text(text)
+def _add_child(case: ElementTree.Element, kind: str, text: str, message: str = "", type_: str = "") -> None:
+    attributes = {"message": _sanitize(message), "type": type_} if type_ else {}
+    ElementTree.SubElement(case, kind, attributes).text = _sanitize(text)
 
 
-def _text(text: str) -> str:
+def _sanitize(text: str) -> str:
     return _FORBIDDEN.sub(lambda found: ascii(found[0])[1:-1], mask_distinctive(text))

@@ -9,23 +9,23 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.util.formatting import escape_line
 
-PLAIN = re.compile(r"(?:[^\W_]|[ .,;()→%-]|:(?= )|(?<=[^\W_])_(?=[^\W_]))*")
+PLAIN_TEXT = re.compile(r"(?:[^\W_]|[ .,;()→%-]|:(?= )|(?<=[^\W_])_(?=[^\W_]))*")
 
 
-def block(lines: Iterable[str]) -> list[str]:
+def format_code_block(lines: Iterable[str]) -> list[str]:
     """Return the lines as a fenced code block."""
-    text = [printable(line) for line in lines]
+    text = [escape_line(line) for line in lines]
     fence = "`" * (max([2, *(len(run) for line in text for run in re.findall("`+", line))]) + 1)
     return [fence, *text, fence]
 
 
-def cell(text: str) -> str:
+def format_markdown_cell(text: str) -> str:
     """Return text for a table cell or a line, as inline code if any of it could be markup."""
-    if PLAIN.fullmatch(text):
+    if PLAIN_TEXT.fullmatch(text):
         return text
-    text = " ".join(printable(text).split()).replace("\\|", "\\x7c").replace("|", "\\|")  # a bar after a backslash would end the cell
+    text = " ".join(escape_line(text).split()).replace("\\|", "\\x7c").replace("|", "\\|")  # a bar after a backslash would end the cell
     fence = "`" * (max([0, *(len(run) for run in re.findall("`+", text))]) + 1)
     pad = " " if text.startswith("`") or text.endswith("`") else ""
     return f"{fence}{pad}{text}{pad}{fence}"

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from splitbrain.harness.registry import declared
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.core.registry import collect_declarations
+from splitbrain.harness.core.verdict import Anomaly
 
 MODELS: dict[str, str] = {
     "linearizable": "each operation takes effect at one moment between its call and its answer",
@@ -33,14 +33,14 @@ MODELS: dict[str, str] = {
     "read-committed": "a transaction reads only what others have committed",
     "read-uncommitted": "no two transactions mix their writes",
 }
-CYCLES: dict[str, str] = {
+CYCLE_MEANINGS: dict[str, str] = {
     "G0": "transactions mixed their writes",
     "G1c": "transactions saw each other's changes, so neither was first",
     "G-single": "a transaction saw the results of a change, but not the change itself",
     "G-nonadjacent": "transactions read states that do not fit into one history",
     "G2": "transactions decided on old values: each missed what another one wrote",
 }
-FOUND: dict[str, str] = {
+ANOMALY_MEANINGS: dict[str, str] = {
     # registers and objects; after the slash: the kind
     "nonlinearizable": "no order of the operations explains their answers",
     "nonlinearizable/stale-read": "a read returned a value that had been overwritten",
@@ -79,7 +79,7 @@ FOUND: dict[str, str] = {
     "unseen": "a message was acknowledged, and no consumer got it",
     "precommitted-read": "a consumer saw a message before it was committed",
     # transactions
-    **CYCLES,
+    **CYCLE_MEANINGS,
     "G1a": "a transaction saw changes of one that was rolled back",
     "G1b": "a transaction saw a value that another one replaced before its end",
     "internal": "a transaction read what does not follow from its own earlier reads and writes",
@@ -107,7 +107,7 @@ FOUND: dict[str, str] = {
 SUFFIXES = ("-realtime", "-process", "-item")  # variants of a cycle type, which share its description
 
 
-def of_model(name: str) -> str:
+def describe_model(name: str) -> str:
     """Return what a consistency model guarantees, or "" if it has no description."""
     return MODELS.get(name, "")
 
@@ -118,12 +118,12 @@ def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
         return own[anomaly.type]
     if anomaly.failed and anomaly.type not in ("G1a", "dirty-update"):
         return "a value was seen whose only write is recorded as failed"
-    return of_anomaly(anomaly.type, anomaly.kind)
+    return describe_anomaly_type(anomaly.type, anomaly.kind)
 
 
-def of_anomaly(type_: str, kind: str | None = None) -> str:
+def describe_anomaly_type(type_: str, kind: str | None = None) -> str:
     """Return the description of an anomaly type as a lower-case sentence, or "" if it has none."""
-    table = FOUND | {name: text for texts in declared("checkers", "MEANS").values() for name, text in texts.items()}
+    table = ANOMALY_MEANINGS | {name: text for texts in collect_declarations("checkers", "MEANS").values() for name, text in texts.items()}
     plain = type_.removeprefix("int-")
     for suffix in SUFFIXES:
         plain = plain.removesuffix(suffix)

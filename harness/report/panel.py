@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.registry import find, names
-from splitbrain.harness.report.failures import isolated
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.store.results import Results
 
-FIRST = ("faults", "commands", "replicas", "figures", "operations", "clocks")  # panels of other packages follow, sorted by name
+PANEL_ORDER = ("faults", "commands", "replicas", "figures", "operations", "clocks")  # panels of other packages follow, sorted by name
 
 
 class RunData(NamedTuple):
@@ -46,12 +46,12 @@ class Panel(NamedTuple):
     unit: str = ""
 
 
-def panels(run: RunData) -> list[Panel]:
+def collect_panels(run: RunData) -> list[Panel]:
     """Return all panels that have something to show for this run. A panel that fails is replaced by a line that says so."""
-    ordered = sorted(names("panels"), key=lambda name: (FIRST.index(name) if name in FIRST else len(FIRST), name))
+    ordered = sorted(list_registered("panels"), key=lambda name: (PANEL_ORDER.index(name) if name in PANEL_ORDER else len(PANEL_ORDER), name))
     found: list[Panel] = []
     for name in ordered:
-        with isolated(f"the panel {name}", run.results.path) as failed:
+        with isolate_failure(f"the panel {name}", run.results.path) as failed:
             found += [_normalize(panel) for panel in find("panels", name)(run) or ()]
         if failed:
             found.append(Panel(name, failed))

@@ -14,145 +14,145 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.case import Case
-from splitbrain.harness.judge.final_state import whole
-from splitbrain.harness.judge.final_wait import waited_text
-from splitbrain.harness.judge.intervals import fault_intervals
-from splitbrain.harness.judge.known import known_of
-from splitbrain.harness.judge.run_facts import add_run_facts
-from splitbrain.harness.messages.diagram import first_diagram
-from splitbrain.harness.naming import named, renamed
-from splitbrain.harness.report.explain import logged
-from splitbrain.harness.report.failures import isolated
-from splitbrain.harness.report.markdown import block, cell
-from splitbrain.harness.report.panel import RunData, panels
-from splitbrain.harness.report.panels.clocks import clock_picture
-from splitbrain.harness.report.summary import WIDTH, labelled, lost_data, summary
+from splitbrain.harness.check.case import Case
+from splitbrain.harness.check.final_state import describe_complete_data
+from splitbrain.harness.check.final_wait import describe_final_wait
+from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.check.known_findings import match_known_finding
+from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.report.message_diagram import draw_first_diagram
+from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
+from splitbrain.harness.report.explain import format_log_quotes
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.markdown import format_code_block, format_markdown_cell
+from splitbrain.harness.report.panel import RunData, collect_panels
+from splitbrain.harness.report.panels.clocks import draw_clock_chart
+from splitbrain.harness.report.summary import WIDTH, format_labelled, describe_lost_data, format_summary
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.verdict import Anomaly
-from splitbrain.harness.words import printable, printable_lines
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
-SHOWN = 3  # anomalies shown in full; results.json has all
-FAULTS = 4  # the likeliest causes among active faults; `explain` names all
+MAX_EXAMPLES = 3  # anomalies shown in full; results.json has all
+MAX_FAULTS = 4  # the likeliest causes among active faults; `explain` names all
 
 
-def verdict_text(results: Results, in_full: bool = False, events: Sequence[dict[str, Any]] = ()) -> str:
+def format_verdict(results: Results, in_full: bool = False, events: Sequence[dict[str, Any]] = ()) -> str:
     """Return the summary and, with `in_full`, the details. `events` are those of a run."""
-    return "\n".join([*summary(results), *(details(RunData(results, events)) if in_full else ())])
+    return "\n".join([*format_summary(results), *(format_details(RunData(results, events)) if in_full else ())])
 
 
-def details(run: RunData) -> list[str]:
+def format_details(run: RunData) -> list[str]:
     """Return the detail lines: example anomalies, statistics, and what was tested."""
     results = run.results
     lines = [
-        *_part("the list of anomalies", results, lambda: _examples(results)),
-        *_part("the list of assumptions and models", results, lambda: [*_conventions(results), *_models(results)]),
-        *_part("the state at the end", results, lambda: _at_end(results)),
-        *(f"  {line}".rstrip() for panel in panels(run) for line in panel.short),
+        *_format_part("the list of anomalies", results, lambda: _format_examples(results)),
+        *_format_part("the list of assumptions and models", results, lambda: [*_format_assumptions(results), *_format_models(results)]),
+        *_format_part("the state at the end", results, lambda: _format_final_state(results)),
+        *(f"  {line}".rstrip() for panel in collect_panels(run) for line in panel.short),
         *(f"  note: {note}" for note in results.notes),
     ]
-    return [printable(named(line, results.nodes)) for line in lines]
+    return [escape_line(label_nodes(line, results.nodes)) for line in lines]
 
 
-def _part(what: str, results: Results, make: Callable[[], Iterable[str]]) -> list[str]:
+def _format_part(what: str, results: Results, make: Callable[[], Iterable[str]]) -> list[str]:
     """Return the lines of one part of a report, or a line that says why it failed."""
-    with isolated(what, results.path) as failed:
+    with isolate_failure(what, results.path) as failed:
         return list(make())
     return [f"  {line}" for line in failed]
 
 
-def _examples(results: Results) -> Iterator[str]:
-    for anomaly in _chosen(results.anomalies):
-        yield from ["", *_anomaly(anomaly)]
-    more = sum(results.counts.values()) - min(len(results.anomalies), SHOWN)
+def _format_examples(results: Results) -> Iterator[str]:
+    for anomaly in _choose_examples(results.anomalies):
+        yield from ["", *_format_anomaly(anomaly)]
+    more = sum(results.counts.values()) - min(len(results.anomalies), MAX_EXAMPLES)
     if more > 0:
         all_ = ", ".join(f"{kind} ×{count}" for kind, count in sorted(results.counts.items()))
         yield from ["", f"  {more} more: {all_} in all"]
 
 
-def _chosen(anomalies: list[Anomaly]) -> list[Anomaly]:
+def _choose_examples(anomalies: list[Anomaly]) -> list[Anomaly]:
     """Choose the anomalies to show, preferring the first of each kind: three lost writes say no more than one."""
     first = {(anomaly.type, anomaly.kind): number for number, anomaly in reversed([*enumerate(anomalies)])}
     ranked = sorted(range(len(anomalies)), key=lambda number: (number not in first.values(), number))
-    return [anomalies[number] for number in sorted(ranked[:SHOWN])]
+    return [anomalies[number] for number in sorted(ranked[:MAX_EXAMPLES])]
 
 
-def _anomaly(anomaly: Anomaly) -> Iterable[str]:
+def _format_anomaly(anomaly: Anomaly) -> Iterable[str]:
     name = f"{anomaly.type} ({anomaly.kind})" if anomaly.kind else anomaly.type
     key = f", key {anomaly.key}" if anomaly.key is not None else ""
     yield f"  {name}{key}"
-    yield from textwrap.wrap(printable(anomaly.message), WIDTH, initial_indent="    ", subsequent_indent="    ")
+    yield from textwrap.wrap(escape_line(anomaly.message), WIDTH, initial_indent="    ", subsequent_indent="    ")
     if anomaly.ops:
         shown = ", ".join(f"#{index}" for index in anomaly.ops[:12]) + (", …" if len(anomaly.ops) > 12 else "")
         yield f"    ops: {shown}"
-    if entries := [*(down.text() for down in anomaly.all_down[:FAULTS]), *anomaly.faults[:FAULTS]]:
-        entries += [f"and {more} more"] if (more := len(anomaly.faults) - FAULTS) > 0 else []
+    if entries := [*(down.text() for down in anomaly.all_down[:MAX_FAULTS]), *anomaly.faults[:MAX_FAULTS]]:
+        entries += [f"and {more} more"] if (more := len(anomaly.faults) - MAX_FAULTS) > 0 else []
         yield from textwrap.wrap(f"active then: {'; '.join(entries)}", WIDTH, initial_indent="    ", subsequent_indent="    ")
-    yield from (f"    {line}" for line in logged(anomaly))
+    yield from (f"    {line}" for line in format_log_quotes(anomaly))
 
 
-def _conventions(results: Results) -> Iterable[str]:
+def _format_assumptions(results: Results) -> Iterable[str]:
     """Yield each assumption that an anomaly depends on, once."""
     for assumption in dict.fromkeys(assumption for anomaly in results.anomalies for assumption in anomaly.rests_on):
         yield from textwrap.wrap(f"convention: {assumption}", WIDTH, initial_indent="  ", subsequent_indent="    ")
 
 
-def _models(results: Results) -> Iterable[str]:
+def _format_models(results: Results) -> Iterable[str]:
     if results.not_:
         yield f"  ruled out: {', '.join(results.not_)}"
     if results.holds and results.valid is False:
         yield f"  still holds: {', '.join(results.holds)}"
 
 
-def _at_end(results: Results) -> Iterable[str]:
-    return [f"  {sentence}" for sentence in (*lost_data(results), *whole(results.at_end), *waited_text(results.final_reads))]
+def _format_final_state(results: Results) -> Iterable[str]:
+    return [f"  {sentence}" for sentence in (*describe_lost_data(results), *describe_complete_data(results.at_end), *describe_final_wait(results.final_reads))]
 
 
-def run_text(folder: Path, results: Results, in_full: bool = False) -> str:
+def format_run_verdict(folder: Path, results: Results, in_full: bool = False) -> str:
     """Return a stored run's verdict, followed by the commands that repeat it and show more."""
     faults = (folder / "schedule.toml").is_file()  # a run that replays the steps of a spec has none
     events: Sequence[dict[str, Any]] = ()
-    with isolated("reading the run's events", results.path):
+    with isolate_failure("reading the run's events", results.path):
         events = read_events(folder / "events.jsonl")
-    results = updated(results, events, folder)
-    lines = [verdict_text(results, in_full, events)]
+    results = upgrade_results(results, events, folder)
+    lines = [format_verdict(results, in_full, events)]
     if in_full:
         lines.append(f"  files: history.jsonl, events.jsonl, {'schedule.toml, ' if faults else ''}logs/, report.md")
-    lines += [labelled(label, command) for label, command in next_steps(folder, results)]
+    lines += [format_labelled(label, command) for label, command in list_next_steps(folder, results)]
     if results.coverage.get("commands"):
-        lines.append(labelled("", "a replay shows its commands, and runs them with --allow-commands"))
+        lines.append(format_labelled("", "a replay shows its commands, and runs them with --allow-commands"))
     if not in_full and results.known is None:
-        lines.append(labelled("all figures", f"splitbrain show {shlex.quote(printable(str(folder)))} --details"))
-    with isolated("the diagram of messages", results.path):
-        if results.valid is False and (messages := first_diagram(folder, results.anomalies)):
-            lines += ["", *textwrap.wrap(printable(messages[0]), WIDTH, initial_indent="  ", subsequent_indent="  "), *messages[1:]]
-    return printable_lines("\n".join(lines))
+        lines.append(format_labelled("all figures", f"splitbrain show {shlex.quote(escape_line(str(folder)))} --details"))
+    with isolate_failure("the diagram of messages", results.path):
+        if results.valid is False and (messages := draw_first_diagram(folder, results.anomalies)):
+            lines += ["", *textwrap.wrap(escape_line(messages[0]), WIDTH, initial_indent="  ", subsequent_indent="  "), *messages[1:]]
+    return escape_lines("\n".join(lines))
 
 
-def updated(results: Results, events: Sequence[dict[str, Any]], folder: Path) -> Results:
+def upgrade_results(results: Results, events: Sequence[dict[str, Any]], folder: Path) -> Results:
     """Return a copy of stored results with the facts that earlier releases did not store. The verdict is unchanged."""
     results = msgspec.structs.replace(results)
-    with isolated("the summary of the events", results.path):
+    with isolate_failure("the summary of the events", results.path):
         if events:
             add_run_facts(results, events, folder)
     if results.known is not None:  # a stored command may be outdated, or written by somebody else
         results.known = msgspec.structs.replace(results.known, replay=[], control=[])
-        with isolated("the comparison with known findings", results.path):
+        with isolate_failure("the comparison with known findings", results.path):
             if (folder / "plan.toml").is_file():
-                results.known = known_of(read_plan(folder / "plan.toml"), results)
+                results.known = match_known_finding(read_plan(folder / "plan.toml"), results)
     return results
 
 
-def next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]:
+def list_next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]:
     """Yield (label, command) pairs that replay the run, try a configuration known to be valid, and explain the anomaly."""
-    name = printable(str(folder))
+    name = escape_line(str(folder))
     if results.seed is not None:
         yield "run it again", shlex.join(["splitbrain", "run", name])
     if (known := results.known) is not None and known.control:
-        yield "try instead", shlex.join(["splitbrain", *map(printable, ["run", name, *known.replay] if known.replay else known.control)])
+        yield "try instead", shlex.join(["splitbrain", *map(escape_line, ["run", name, *known.replay] if known.replay else known.control)])
     if results.valid is False:
         yield "its proof", shlex.join(["splitbrain", "explain", name])
 
@@ -160,80 +160,80 @@ def next_steps(folder: Path, results: Results) -> Iterator[tuple[str, str]]:
 def write_report(case: Case, results: Results) -> None:
     """Write results.json, report.md and clocks.svg next to the history. If one fails, warn and still write the others."""
     folder = Path(case.path)
-    offsets = (renamed(event, results.nodes) if event["event"] == "offset" else event for event in case.context.events)
+    offsets = (label_nodes_in_data(event, results.nodes) if event["event"] == "offset" else event for event in case.context.events)
     files: dict[str, Callable[[], str | bytes]] = {
         "results.json": results.to_json,
-        "report.md": lambda: markdown(case, results),
-        "clocks.svg": lambda: clock_picture(list(offsets)),
+        "report.md": lambda: format_markdown_report(case, results),
+        "clocks.svg": lambda: draw_clock_chart(list(offsets)),
     }
     for name, make in files.items():
-        with isolated(f"writing {folder / name}", results.path):
+        with isolate_failure(f"writing {folder / name}", results.path):
             replace_file(folder / name, make())
 
 
-def markdown(case: Case, results: Results) -> str:
+def format_markdown_report(case: Case, results: Results) -> str:
     """Return report.md: the verdict, the run's phases, every fault with its proof, and every anomaly in full."""
     events = case.context.events
-    lines = [f"# {cell(Path(case.path).name)}", "", *block(summary(results))]
-    lines += ["", "## Details", "", *block(details(RunData(results, events)))]
+    lines = [f"# {format_markdown_cell(Path(case.path).name)}", "", *format_code_block(format_summary(results))]
+    lines += ["", "## Details", "", *format_code_block(format_details(RunData(results, events)))]
     sections: dict[str, Callable[[], Iterable[str]]] = {
-        "phases": lambda: _phase_rows(case),
-        "faults": lambda: _fault_rows(case.history, results),
-        "panels": lambda: _panel_sections(RunData(results, events, Path(case.path))),
-        "anomalies": lambda: _anomaly_section(results),
-        "events": lambda: _event_section(events, results),
+        "phases": lambda: _format_phases(case),
+        "faults": lambda: _format_faults(case.history, results),
+        "panels": lambda: _format_panels(RunData(results, events, Path(case.path))),
+        "anomalies": lambda: _format_anomalies(results),
+        "events": lambda: _format_events(events, results),
     }
     for name, make in sections.items():
-        with isolated(f"the section on {name} in report.md", results.path) as failed:
+        with isolate_failure(f"the section on {name} in report.md", results.path) as failed:
             lines += list(make())
-        lines += ["", *block(failed)] if failed else []
+        lines += ["", *format_code_block(failed)] if failed else []
     return "\n".join(lines) + "\n"
 
 
-def _phase_rows(case: Case) -> Iterator[str]:
+def _format_phases(case: Case) -> Iterator[str]:
     yield from ["", "## Phases", "", "| phase | from | to |", "|---|---|---|"]
-    yield from (f"| {cell(phase.name)} | {phase.start / 1e9:.1f} s | {phase.end / 1e9:.1f} s |" for phase in case.context.phases)
-    yield from (_lag(event) for event in case.context.events if event["event"] == "lag")
+    yield from (f"| {format_markdown_cell(phase.name)} | {phase.start / 1e9:.1f} s | {phase.end / 1e9:.1f} s |" for phase in case.context.phases)
+    yield from (_format_lag(event) for event in case.context.events if event["event"] == "lag")
 
 
-def _panel_sections(run: RunData) -> Iterator[str]:
-    for panel in panels(run):
+def _format_panels(run: RunData) -> Iterator[str]:
+    for panel in collect_panels(run):
         if panel.full:
-            yield from ["", f"## {panel.title}", "", *block(named(line, run.results.nodes) for line in panel.full)]
+            yield from ["", f"## {panel.title}", "", *format_code_block(label_nodes(line, run.results.nodes) for line in panel.full)]
             yield from ["", panel.after] if panel.after else []
 
 
-def _anomaly_section(results: Results) -> Iterator[str]:
+def _format_anomalies(results: Results) -> Iterator[str]:
     yield from ["", "## Anomalies"] if results.anomalies else []
     for anomaly in results.anomalies:
-        yield from ["", *block(named(line, results.nodes) for line in _anomaly(anomaly))]
+        yield from ["", *format_code_block(label_nodes(line, results.nodes) for line in _format_anomaly(anomaly))]
 
 
-def _event_section(events: Sequence[dict[str, Any]], results: Results) -> list[str]:
+def _format_events(events: Sequence[dict[str, Any]], results: Results) -> list[str]:
     shown = [event for event in events if event["event"] not in ("phase", "lag", "offset")]
-    entries = ((event, _fields(event)) for event in shown[:200])
-    entries = ((event, fields if event["event"] == "nodes" else named(fields, results.nodes)) for event, fields in entries)
-    return ["", "## Events", "", *block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries)]
+    entries = ((event, _format_fields(event)) for event in shown[:200])
+    entries = ((event, fields if event["event"] == "nodes" else label_nodes(fields, results.nodes)) for event, fields in entries)
+    return ["", "## Events", "", *format_code_block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries)]
 
 
-def _lag(event: dict[str, Any]) -> str:
+def _format_lag(event: dict[str, Any]) -> str:
     """Describe how late operations were dispatched. Lag widens intervals, so it can hide anomalies but not cause false ones."""
     late = f"99 % below {event.get('lag_p99_ns', 0) / 1e6:.1f} ms, worst {event.get('lag_max_ns', 0) / 1e6:.1f} ms"
     given_up = f"; {event['abandoned']} calls outlived their deadline" if event.get("abandoned") else ""
     return f"\nScheduling lag of {event.get('invocations', 0)} operations: {late}{given_up}. Lag can hide anomalies, but not cause any."
 
 
-def _fields(event: dict[str, Any]) -> str:
+def _format_fields(event: dict[str, Any]) -> str:
     return ", ".join(f"{key}={value}" for key, value in event.items() if key not in ("time", "event"))
 
 
-def _fault_rows(history: History, results: Results) -> list[str]:
+def _format_faults(history: History, results: Results) -> list[str]:
     intervals = fault_intervals(history)
     if not intervals:
         return []
     rows = ["", "## Faults", "", "| # | fault | from | to | in place | exercised | why not |", "|---|---|---|---|---|---|---|"]
     for i in intervals:
         end = f"{i.end / 1e9:.1f} s" if i.end is not None else "the end"
-        text, why = (cell(named(words, results.nodes)) for words in (i.text().split(" from ")[0], i.why))
+        text, why = (format_markdown_cell(label_nodes(words, results.nodes)) for words in (i.text().split(" from ")[0], i.why))
         rows.append(f"| {i.invoked} | {text} | {i.start / 1e9:.1f} s | {end} | {i.in_place} | {i.exercised} | {why} |")
     return rows

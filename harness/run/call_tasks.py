@@ -14,11 +14,11 @@ from contextvars import ContextVar
 from typing import Any
 
 Tasks = set[asyncio.Task[Any]]
-END_LIMIT_S, AGAIN_S = 0.3, 0.01
+CANCEL_TIMEOUT_S, CANCEL_INTERVAL_S = 0.3, 0.01
 _started: ContextVar[Tasks | None] = ContextVar("tasks of the current call", default=None)
 
 
-async def track(call: Callable[[], Any], started: Tasks) -> Any:
+async def call_tracking_tasks(call: Callable[[], Any], started: Tasks) -> Any:
     """Run the call and return its result. Each task that it starts, directly or not, is in `started` until it ends."""
     loop = asyncio.get_running_loop()
     if loop.get_task_factory() is None:
@@ -32,13 +32,13 @@ async def track(call: Callable[[], Any], started: Tasks) -> Any:
             _started.reset(token)
 
 
-async def end_tasks(started: Tasks) -> None:
+async def cancel_tasks(started: Tasks) -> None:
     """Cancel the tasks repeatedly until they end or time runs out: some libraries catch a cancellation to wait for the server again."""
-    until = time.monotonic() + END_LIMIT_S
+    until = time.monotonic() + CANCEL_TIMEOUT_S
     while started and time.monotonic() < until:
         for task in list(started):
             task.cancel()
-        await asyncio.wait(list(started), timeout=AGAIN_S)
+        await asyncio.wait(list(started), timeout=CANCEL_INTERVAL_S)
 
 
 def _create_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:

@@ -17,15 +17,15 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from splitbrain.harness.capabilities import Result
-from splitbrain.harness.errors import Definite, Indefinite, short
-from splitbrain.harness.op import FAIL, INFO, Op
-from splitbrain.harness.run.call_tasks import Tasks, end_tasks, track
-from splitbrain.harness.workload import Workload
+from splitbrain.harness.core.protocols.capabilities import Result
+from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
+from splitbrain.harness.core.op import FAIL, INFO, Op
+from splitbrain.harness.run.call_tasks import Tasks, cancel_tasks, call_tracking_tasks
+from splitbrain.harness.core.protocols.workload import Workload
 
 BACK_OFF_S, BACK_OFF_MAX_S = 0.05, 1.0
 CLOSE_LIMIT_S = 1.0
-SHIPPED = "splitbrain.targets."  # built-in clients cancel their own tasks when they are closed
+BUILTIN_CLIENT_PREFIX = "splitbrain.targets."  # built-in clients cancel their own tasks when they are closed
 
 
 class ClientWorker:
@@ -79,12 +79,12 @@ class ClientWorker:
             if not self._adopt_client(client, node, generation):
                 return self._make_completion(op, FAIL, "no-client: given up")
         try:
-            if type(client).__module__.startswith(SHIPPED):
+            if type(client).__module__.startswith(BUILTIN_CLIENT_PREFIX):
                 answer = self.workload.apply(client, op)
                 if inspect.isawaitable(answer):
                     answer = await answer
             else:
-                answer = await track(partial(self.workload.apply, client, op), self.started)
+                answer = await call_tracking_tasks(partial(self.workload.apply, client, op), self.started)
         except asyncio.CancelledError:
             raise
         except Exception as error:  # the client's error table classifies it
@@ -137,7 +137,7 @@ class ClientWorker:
             if self.generation == generation:
                 self.opening = False
                 self._back_off()
-        return self._make_completion(op, FAIL, f"no-client: {short(error)}")
+        return self._make_completion(op, FAIL, f"no-client: {summarize_error(error)}")
 
     def _back_off(self) -> None:
         self.backoff_s = min(BACK_OFF_MAX_S, self.backoff_s * 2 or BACK_OFF_S)
@@ -151,7 +151,7 @@ class ClientWorker:
             self.retire()  # the state of the connection is unknown, so it is not used again
             if isinstance(error, ConnectionRefusedError):
                 self._back_off()
-        return self._make_completion(op, FAIL if certain or op.f in self.read_only else INFO, short(error))
+        return self._make_completion(op, FAIL if certain or op.f in self.read_only else INFO, summarize_error(error))
 
     def _handle_result(self, op: Op, answer: Any) -> Op:
         ext = op.ext
@@ -207,7 +207,7 @@ def _close_blocking(client: Any) -> None:
 
 async def _close(client: Any, started: Tasks) -> None:
     """Cancel the tasks of the client's last call, and only then close the client."""
-    await end_tasks(started)
+    await cancel_tasks(started)
     try:
         closing = client.close()
         if inspect.isawaitable(closing):

@@ -9,19 +9,19 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.masking import MASK_IN_COMMAND, mask
-from splitbrain.harness.planes.damaged_files import as_text
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
+from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.target import secrets_of
+from splitbrain.harness.core.protocols.target import list_secrets
 
 
-def name_commands(setup: Setup, allowed: bool) -> None:
+def announce_commands(setup: Setup, allowed: bool) -> None:
     """Print the commands that the run will execute. Raise UsageError if they are not allowed or were stored with a masked password."""
     commands = setup.schedule(setup.nodes).commands if setup.plan.schedule else []
     if not commands:
         return
-    shown = "\n".join(line for command in commands for line in _told(command, secrets_of(setup.target)))
+    shown = "\n".join(line for command in commands for line in _describe_command(command, list_secrets(setup.target)))
     print(f"the schedule runs commands, and nothing undoes them:\n{shown}", file=sys.stderr, flush=True)
     if any(MASK_IN_COMMAND in command["run"] for command in commands):
         message = f"a command of {setup.plan.schedule} was stored without its password"
@@ -31,15 +31,15 @@ def name_commands(setup: Setup, allowed: bool) -> None:
         raise UsageError(message, "nothing was started", "read them; if they may run here, add --allow-commands")
 
 
-def _told(command: Mapping[str, Any], secrets: list[str]) -> Iterator[str]:
+def _describe_command(command: Mapping[str, Any], secrets: list[str]) -> Iterator[str]:
     """Yield lines that describe a command, where it runs, and what it leaves behind."""
     name_suffix = f" ({command['name']})" if command["name"] else ""
     where = "in" if command["where"] == "node" else "on this machine, for"
-    yield f"  line {command['line']}{name_suffix}, {where} {as_text(command['target'])}: {_in_one_line(command['run'])}"
-    yield f"    leaves: {_in_one_line(command['leaves']) or 'not said (leaves = ...)'}"
+    yield f"  line {command['line']}{name_suffix}, {where} {escape_file_name(command['target'])}: {_to_one_line(command['run'])}"
+    yield f"    leaves: {_to_one_line(command['leaves']) or 'not said (leaves = ...)'}"
     if any(secret in command["run"] for secret in secrets):
         yield "    a password is written in it, so a replay needs this file again: better read it from a file or the environment"
 
 
-def _in_one_line(text: str) -> str:
-    return as_text(mask("; ".join(line.strip() for line in text.strip().splitlines())))
+def _to_one_line(text: str) -> str:
+    return escape_file_name(mask("; ".join(line.strip() for line in text.strip().splitlines())))

@@ -16,37 +16,37 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.errors import UsageError, short
-from splitbrain.harness.judge.final_wait import IN_SYNC, LIMIT, SAY_AFTER_S, STANDSTILL, Waited
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.replicas.convergence import Convergence
-from splitbrain.harness.replicas.differences import lacks_text
-from splitbrain.harness.target import Access, Target
-from splitbrain.harness.user_code import asked, bug_in_hook
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.check.final_wait import IN_SYNC, LIMIT, MIN_REPORTED_WAIT_S, STANDSTILL, FinalWaitResult
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.clusters.replicas.convergence import Convergence
+from splitbrain.harness.clusters.replicas.differences import format_missing_elements
+from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 
 ASK_EVERY_S, ANSWER_LIMIT_S = 0.2, 5.0
-REPLICAS_STILL_S = 2.0  # without progress for so long, the wait for replicas ends
-READS_STILL_S = 5.0  # longer, because readers do not see the progress of a resync, which often begins with a pause
+REPLICAS_STALL_S = 2.0  # without progress for so long, the wait for replicas ends
+READS_STALL_S = 5.0  # longer, because readers do not see the progress of a resync, which often begins with a pause
 # The pause between two rounds of reads doubles each time, because sets are large and the history keeps all reads
-PAUSE_S, LONGEST_PAUSE_S = 0.5, 4.0
-TRIES = 5
-_text = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode
+PAUSE_S, MAX_PAUSE_S = 0.5, 4.0
+MAX_READ_ATTEMPTS = 5
+_canonical_json = msgspec.json.Encoder(order="deterministic", enc_hook=str).encode
 Say = Callable[[str], None]
 
 
-async def ask_nodes(target: Target, accesses: Sequence[Access], limit_s: float, say: Say) -> Waited:
+async def wait_until_in_sync(target: Target, accesses: Sequence[Access], limit_s: float, say: Say) -> FinalWaitResult:
     """Poll `in_sync` until every node has caught up or the time is up. Raise UsageError if that hook has a bug."""
 
     async def ask(access: Access) -> str | None:
         try:
-            answer = await asyncio.wait_for(asked(target.in_sync, access), ANSWER_LIMIT_S)
+            answer = await asyncio.wait_for(call_hook(target.in_sync, access), ANSWER_LIMIT_S)
         except TimeoutError:
             return "it did not answer"
         except Exception as error:  # the target's code may fail in any way; the error is shown
-            if bug := bug_in_hook("in_sync", error):
+            if bug := describe_hook_bug("in_sync", error):
                 raise UsageError(bug, way_out="correct that method") from error
-            return short(error)
+            return summarize_error(error)
         if answer is not None and not isinstance(answer, str):
             message = f"the target's in_sync returned {answer!r:.60}, which is neither None nor text"
             raise UsageError(message, way_out="return None if the node has caught up, else what it lacks")
@@ -58,15 +58,15 @@ async def ask_nodes(target: Target, accesses: Sequence[Access], limit_s: float, 
         lagging = {access.node.name: answer for access, answer in zip(accesses, answers, strict=True) if answer is not None}
         waited_s = time.monotonic() - begun
         if not lagging or waited_s >= limit_s:
-            return Waited("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or behind)
+            return FinalWaitResult("in_sync", round(waited_s, 2), limit_s, LIMIT if lagging else IN_SYNC, lagging or behind)
         behind = lagging
-        if not announced and waited_s > SAY_AFTER_S:
+        if not announced and waited_s > MIN_REPORTED_WAIT_S:
             announced = True
             say(f"final reads wait {limit_s:g} s at most for {', '.join(f'{node} ({why})' for node, why in lagging.items())}")
         await asyncio.sleep(min(ASK_EVERY_S, max(0.0, limit_s - waited_s)))
 
 
-async def compare_replicas(looks: Convergence, limit_s: float) -> Waited | None:
+async def wait_until_replicas_equal(looks: Convergence, limit_s: float) -> FinalWaitResult | None:
     """Wait until all replicas are equal, stop making progress, or the time is up. Return None if some node gave no dump."""
     begun, before = time.monotonic(), looks.looks
     looks.waited_for = True
@@ -76,15 +76,15 @@ async def compare_replicas(looks: Convergence, limit_s: float) -> Waited | None:
         if looks.looks > before and looks.silent:
             return None
         equal = looks.looks > before and not looks.apart
-        stalled = looks.looks > before and looks.still_s >= REPLICAS_STILL_S
+        stalled = looks.looks > before and looks.still_s >= REPLICAS_STALL_S
         if equal or stalled or waited_s >= limit_s:
             ended = IN_SYNC if equal else STANDSTILL if stalled else LIMIT
-            behind = {node: lacks_text(one, node) for one in reversed(looks.apart) for node in one.lacks}
-            return Waited("replicas", round(waited_s, 2), limit_s, ended, behind)
+            behind = {node: format_missing_elements(one, node) for one in reversed(looks.apart) for node in one.lacks}
+            return FinalWaitResult("replicas", round(waited_s, 2), limit_s, ended, behind)
         await asyncio.sleep(0.05)
 
 
-class Answers:
+class FinalAnswers:
     """Collects each node's answer to each read of the final phase."""
 
     def __init__(self, read_only: frozenset[str]) -> None:
@@ -96,13 +96,13 @@ class Answers:
     def observe(self, op: Op) -> None:
         """Record an op of the final phase."""
         if op.type == INVOKE:
-            if op.node is not None and (op.f in self.read_only or _only_reads(op.value)):
-                question = _text([op.f, op.value])
+            if op.node is not None and (op.f in self.read_only or _is_read_only_txn(op.value)):
+                question = _canonical_json([op.f, op.value])
                 self._fields[question] = {"f": op.f, "value": op.value}
                 self._open[op.process] = question, op.node
                 self.given.setdefault(question, {}).setdefault(op.node, None)
         elif (pending := self._open.pop(op.process, None)) is not None and op.type == OK:
-            self.given[pending[0]][pending[1]] = hash(_text(_unordered(op.value)))
+            self.given[pending[0]][pending[1]] = hash(_canonical_json(_sort_lists(op.value)))
 
     def find_disagreements(self) -> dict[Hashable, dict[str, Hashable]]:
         """Return the reads that nodes answered differently, or that only some of them answered."""
@@ -114,11 +114,11 @@ class Answers:
         work: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
         for number, node in enumerate(nodes):
             fields = [{**self._fields[question], "node": node} for question, by_node in questions.items() if node in by_node]
-            work[number % len(work)] += [gen.until_ok(gen.limit(TRIES, gen.repeat(each))) for each in fields]
-        return gen.any_of(*(gen.on_threads(_only(thread), gen.lift(ops)) for thread, ops in enumerate(work)))
+            work[number % len(work)] += [gen.until_ok(gen.limit(MAX_READ_ATTEMPTS, gen.repeat(each))) for each in fields]
+        return gen.any_of(*(gen.on_threads(_match_thread(thread), gen.lift(ops)) for thread, ops in enumerate(work)))
 
 
-async def read_again(answers: Answers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float) -> Waited:
+async def repeat_final_reads(answers: FinalAnswers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float) -> FinalWaitResult:
     """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
 
     `read` runs a generator for at most the given number of seconds.
@@ -127,32 +127,32 @@ async def read_again(answers: Answers, read: Callable[[gen.Generator, float], Aw
     disputed, pause_s = answers.find_disagreements(), PAUSE_S
     while disputed:
         now = time.monotonic()
-        if now - begun >= limit_s or now - last_progress >= READS_STILL_S:
+        if now - begun >= limit_s or now - last_progress >= READS_STALL_S:
             ended = LIMIT if now - begun >= limit_s else STANDSTILL
-            return Waited("reads", round(now - begun, 2), limit_s, ended)
+            return FinalWaitResult("reads", round(now - begun, 2), limit_s, ended)
         await asyncio.sleep(min(pause_s, max(0.0, limit_s - (now - begun))))
         await read(answers.build_retries(disputed, threads), max(1.0, limit_s - (time.monotonic() - begun)))
-        before, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, LONGEST_PAUSE_S)
+        before, disputed, pause_s = disputed, answers.find_disagreements(), min(2 * pause_s, MAX_PAUSE_S)
         if disputed != before:
             last_progress = time.monotonic()
-    return Waited("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
+    return FinalWaitResult("reads", round(time.monotonic() - begun, 2), limit_s, IN_SYNC)
 
 
-def _only_reads(value: Any) -> bool:
+def _is_read_only_txn(value: Any) -> bool:
     """Return whether the value is a read-only transaction."""
     return isinstance(value, list) and bool(value) and all(isinstance(mop, list | tuple) and mop and mop[0] == "r" for mop in value)
 
 
-def _unordered(value: Any) -> Any:
+def _sort_lists(value: Any) -> Any:
     """Return the value with every list sorted, since nodes may list the same elements in any order."""
     if isinstance(value, dict):
-        return {key: _unordered(each) for key, each in value.items()}
+        return {key: _sort_lists(each) for key, each in value.items()}
     if not isinstance(value, list | tuple):
         return value
     if set(map(type, value)) <= {int} or set(map(type, value)) <= {str}:
         return sorted(value)
-    return sorted(map(_unordered, value), key=_text)
+    return sorted(map(_sort_lists, value), key=_canonical_json)
 
 
-def _only(thread: int) -> Callable[[gen.Thread], bool]:
+def _match_thread(thread: int) -> Callable[[gen.Thread], bool]:
     return lambda other: other == thread

@@ -32,9 +32,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.generators.basic import LOG, NOTHING, SLEEP, lift
-from splitbrain.harness.generators.core import PENDING, Context, Generator, Thread
-from splitbrain.harness.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, Op
+from splitbrain.harness.core.generators.basic import LOG, EXHAUSTED, SLEEP, lift
+from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
+from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, Op
 from splitbrain.harness.run.worker import Worker
 from splitbrain.harness.store.journal import Journal, NotJson
 
@@ -42,10 +42,10 @@ SECOND = 1_000_000_000
 NEMESIS_TIMEOUT_S = 60.0
 PENDING_WAIT_NS = 1_000_000
 CLOSE_LIMIT_S = 2.0
-BURST = 64  # dispatches in a row before yielding to the event loop
+MAX_BURST = 64  # dispatches in a row before yielding to the event loop
 
 
-class Summary(msgspec.Struct):
+class InterpreterStats(msgspec.Struct):
     """Statistics of a run. Lag is how late due operations were dispatched; it can hide anomalies but not cause false ones."""
 
     invocations: int = 0
@@ -56,7 +56,7 @@ class Summary(msgspec.Struct):
     out_of_time: bool = False
 
 
-class _Flight:
+class _InFlight:
     """An operation that was dispatched and has not completed."""
 
     __slots__ = ("deadline", "op", "task", "thread")
@@ -85,27 +85,27 @@ class Interpreter:
         threads = tuple(workers)
         self.process_of: dict[Thread, int | str] = {thread: thread for thread in threads}
         self.ctx = Context(0, frozenset(threads), threads, self.process_of, clients)
-        self.in_flight: dict[Thread, _Flight] = {}
+        self.in_flight: dict[Thread, _InFlight] = {}
         # Timeout queues for clients and for nemeses. Within each, operations have the same timeout, so appending keeps it
         # sorted by deadline.
-        self.timeout_queues: tuple[deque[_Flight], deque[_Flight]] = (deque(), deque())
-        self.done: deque[tuple[_Flight, Op]] = deque()
+        self.timeout_queues: tuple[deque[_InFlight], deque[_InFlight]] = (deque(), deque())
+        self.done: deque[tuple[_InFlight, Op]] = deque()
         self.notifications: deque[Op] = deque()
         self.wake = asyncio.Event()
         self.lags: deque[int] = deque(maxlen=100_000)
-        self.totals = Summary()
+        self.totals = InterpreterStats()
         self.blocking_threads: dict[Thread, _BlockingThread] = {}
         self.loop: asyncio.AbstractEventLoop | None = None
         self.stop: asyncio.Event | None = None
 
-    def summary(self) -> Summary:
+    def summary(self) -> InterpreterStats:
         """Return the statistics so far."""
         ordered = sorted(self.lags)
         if ordered:
             self.totals.lag_p99_ns = ordered[len(ordered) * 99 // 100]
         return self.totals
 
-    async def run(self, generator: Any, deadline_s: float, stop: asyncio.Event | None = None) -> Summary:
+    async def run(self, generator: Any, deadline_s: float, stop: asyncio.Event | None = None) -> InterpreterStats:
         """Run the generator until it is exhausted and nothing is in flight, `stop` is set, or `deadline_s` has passed.
 
         In the last two cases, operations in flight are abandoned as on a timeout, so that a stuck client cannot hold up the run.
@@ -171,10 +171,10 @@ class Interpreter:
             else:
                 # A generator that is asked late may return the current time, so measure against the time it first announced.
                 self._note_lag(now - (min(due, op.time) or op.time))
-                current = self._dispatch(op, successor if successor is not None else NOTHING, now)
+                current = self._dispatch(op, successor if successor is not None else EXHAUSTED, now)
                 due = 0
                 burst += 1
-                if burst >= BURST:
+                if burst >= MAX_BURST:
                     burst = 0
                     await asyncio.sleep(0)
 
@@ -224,7 +224,7 @@ class Interpreter:
         nemesis = isinstance(thread, str)
         limit_ns = round(getattr(worker, "limit_s", NEMESIS_TIMEOUT_S) * SECOND) if nemesis else self.timeout_ns
         # Only the final heal has a longer limit, and it is the last operation, so the timeout queue stays sorted.
-        flight = _Flight(op, thread, now + limit_ns)
+        flight = _InFlight(op, thread, now + limit_ns)
         self.in_flight[thread] = flight
         if worker.blocking:
             self.timeout_queues[nemesis].append(flight)
@@ -233,7 +233,7 @@ class Interpreter:
         try:
             answer = worker.invoke(op)
         except Exception as error:  # workers should not raise; the outcome is unknown
-            answer = _unknown(worker, op, f"{type(error).__name__}: {error}")
+            answer = _make_unknown_completion(worker, op, f"{type(error).__name__}: {error}")
         if isinstance(answer, Op):
             self.done.append((flight, answer))
         else:
@@ -245,7 +245,7 @@ class Interpreter:
 
     def _run_pseudo_op(self, op: Op, thread: Thread) -> None:
         """Execute a sleep or log operation. These occupy their thread but are not recorded."""
-        flight = _Flight(op, thread, 1 << 62)
+        flight = _InFlight(op, thread, 1 << 62)
         self.ctx.idled += 1
         self.in_flight[thread] = flight
         if op.type == LOG:
@@ -256,15 +256,15 @@ class Interpreter:
         assert self.loop is not None
         self.loop.call_later(float(op.value), self._queue_completion, flight, op)
 
-    def _on_task_done(self, flight: _Flight, task: asyncio.Future[Op]) -> None:
+    def _on_task_done(self, flight: _InFlight, task: asyncio.Future[Op]) -> None:
         if task.cancelled():
-            self._queue_completion(flight, _unknown(self.workers[flight.thread], flight.op, "cancelled"))
+            self._queue_completion(flight, _make_unknown_completion(self.workers[flight.thread], flight.op, "cancelled"))
         elif (error := task.exception()) is not None:
-            self._queue_completion(flight, _unknown(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}"))
+            self._queue_completion(flight, _make_unknown_completion(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}"))
         else:
             self._queue_completion(flight, task.result())
 
-    def _queue_completion(self, flight: _Flight, op: Op) -> None:
+    def _queue_completion(self, flight: _InFlight, op: Op) -> None:
         self.done.append((flight, op))
         self.wake.set()
 
@@ -280,7 +280,7 @@ class Interpreter:
             current = self._expire(current)
         return current
 
-    def _complete(self, flight: _Flight, op: Op, current: Generator) -> Generator:
+    def _complete(self, flight: _InFlight, op: Op, current: Generator) -> Generator:
         """Record a completion and free its thread. Return the updated generator."""
         ctx, thread = self.ctx, flight.thread
         del self.in_flight[thread]
@@ -289,13 +289,13 @@ class Interpreter:
             ctx.idled += 1
             return current
         if op.type not in COMPLETIONS or op.f != flight.op.f:
-            op = _unknown(self.workers[flight.thread], flight.op, f"the client's answer is not a completion: type {op.type!r}, f {op.f!r}")
+            op = _make_unknown_completion(self.workers[flight.thread], flight.op, f"the client's answer is not a completion: type {op.type!r}, f {op.f!r}")
         ctx.time = op.time = self.clock()
         op.process = flight.op.process
         try:
             self.journal.record(op)
         except NotJson as error:
-            op = _unknown(self.workers[flight.thread], flight.op, error.seen)
+            op = _make_unknown_completion(self.workers[flight.thread], flight.op, error.seen)
             op.time = ctx.time
             self.journal.record(op)
         if self.observe is not None:
@@ -320,7 +320,7 @@ class Interpreter:
                     current = self._complete(flight, self._abandon(flight, "timeout"), current)
         return current
 
-    def _abandon(self, flight: _Flight, why: str) -> Op:
+    def _abandon(self, flight: _InFlight, why: str) -> Op:
         """Give up on a call and return its completion: `fail` if it was never sent or is read-only, otherwise `info`."""
         worker = self.workers[flight.thread]
         if flight.task is not None:
@@ -329,8 +329,8 @@ class Interpreter:
             # A blocking call cannot be cancelled. Leave its OS thread behind; the next operation gets a new one.
             self.blocking_threads.pop(flight.thread).abandon()
         if worker.retire():
-            return _completion(flight.op, FAIL, f"no-client: {why}")
-        return _unknown(self.workers[flight.thread], flight.op, why)
+            return _make_completion(flight.op, FAIL, f"no-client: {why}")
+        return _make_unknown_completion(self.workers[flight.thread], flight.op, why)
 
     def _abandon_all(self, current: Generator) -> None:
         for flight in list(self.in_flight.values()):
@@ -357,26 +357,26 @@ class Interpreter:
             await asyncio.wait_for(asyncio.gather(*closing, return_exceptions=True), CLOSE_LIMIT_S)
 
 
-def _completion(op: Op, type_: str, error: Any) -> Op:
+def _make_completion(op: Op, type_: str, error: Any) -> Op:
     return Op(-1, 0, op.process, type_, op.f, op.value, error, op.node, op.ext)
 
 
-def _unknown(worker: Worker, op: Op, why: str) -> Op:
+def _make_unknown_completion(worker: Worker, op: Op, why: str) -> Op:
     """Return the completion for an unknown outcome: `info`, or `fail` if the operation is read-only."""
-    return _completion(op, FAIL if op.f in worker.read_only else INFO, why)
+    return _make_completion(op, FAIL if op.f in worker.read_only else INFO, why)
 
 
 class _BlockingThread:
     """A daemon thread for one blocking worker. Once abandoned, it exits after its current call and drops the answer."""
 
-    def __init__(self, worker: Worker, loop: asyncio.AbstractEventLoop, finish: Callable[[_Flight, Op], None]) -> None:
+    def __init__(self, worker: Worker, loop: asyncio.AbstractEventLoop, finish: Callable[[_InFlight, Op], None]) -> None:
         self.worker, self.loop, self.finish = worker, loop, finish
-        self.flight: _Flight | None = None
+        self.flight: _InFlight | None = None
         self.ready = threading.Semaphore(0)
         self.abandoned = False
         threading.Thread(target=self._serve, daemon=True).start()
 
-    def put(self, flight: _Flight) -> None:
+    def put(self, flight: _InFlight) -> None:
         self.flight = flight
         self.ready.release()
 
@@ -396,7 +396,7 @@ class _BlockingThread:
                 if not isinstance(answer, Op):
                     raise TypeError(f"no completion but {answer!r}")
             except Exception as error:  # a client may raise anything; the outcome is unknown
-                answer = _unknown(self.worker, flight.op, f"{type(error).__name__}: {error}")
+                answer = _make_unknown_completion(self.worker, flight.op, f"{type(error).__name__}: {error}")
             if self.abandoned:
                 return
             try:

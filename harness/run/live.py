@@ -13,15 +13,15 @@ from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.judge.intervals import describe_value
-from splitbrain.harness.naming import named, names_of
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.run.suspicion import Suspicion
+from splitbrain.harness.check.intervals import describe_value
+from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.run.stale_read_detector import StaleReadDetector
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.words import printable, printable_lines
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
 REFRESH_S = 0.25
-RECENT = ("linearizable", "strict-serializable")  # under these, a read must see every write that was acknowledged before it
+REALTIME_MODELS = ("linearizable", "strict-serializable")  # under these, a read must see every write that was acknowledged before it
 WINDOW_NS = 5_000_000_000  # window for rates and latencies
 SILENT_NS = 2_000_000_000  # after this time without an ok operation a node is called silent
 
@@ -41,8 +41,8 @@ class LiveView:
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
         self._live: Any = None
         self.names: Mapping[str, str] = {}  # node -> its name in its own cluster
-        self.stale_reads = Suspicion()
-        self.detects_stale_reads = expected in RECENT  # under weaker models a stale read is allowed
+        self.stale_reads = StaleReadDetector()
+        self.detects_stale_reads = expected in REALTIME_MODELS  # under weaker models a stale read is allowed
 
     def on_op(self, op: Op) -> None:
         """Update the view with a recorded operation."""
@@ -88,7 +88,7 @@ class LiveView:
         self.now = event["time"]
         kind = event["event"]
         if kind == "nodes":
-            self.names = names_of([event])
+            self.names = read_node_labels([event])
         elif kind == "phase":
             self.phase, self.phase_since = event["phase"], event["time"]
             if self.text_only and not self.silent:
@@ -100,7 +100,7 @@ class LiveView:
 
     def say(self, line: str) -> None:
         """Show a line to the user."""
-        line = printable_lines(named(line, self.names))
+        line = escape_lines(label_nodes(line, self.names))
         if self.silent:
             return
         if self._live is None:
@@ -148,8 +148,8 @@ class LiveView:
         for column in ("f", "ok", "fail", "info"):
             ops.add_column(column, justify="left" if column == "f" else "right")
         for f, counts in sorted(self.counts.items()):
-            ops.add_row(Text(printable(f)), f"[green]{counts['ok']}[/]", f"[yellow]{counts['fail']}[/]", f"[magenta]{counts['info']}[/]")
-        active = [f"● {printable(named(text, self.names))}" for text in self.faults.values()]
+            ops.add_row(Text(escape_line(f)), f"[green]{counts['ok']}[/]", f"[yellow]{counts['fail']}[/]", f"[magenta]{counts['info']}[/]")
+        active = [f"● {escape_line(label_nodes(text, self.names))}" for text in self.faults.values()]
         faults = [Text(text, style="red") for text in active] or [Text("no fault is active", style="dim")]
         fault_counts = ", ".join(f"{kind} ×{count}" for kind, count in sorted(self.injected.items()))
         lines: list[Any] = [
@@ -158,17 +158,17 @@ class LiveView:
             Text(self._format_rates()),
             *self._render_nodes(),
             *(
-                [Text(printable(f"found at {named(self.stale_reads.first, self.names)}"), style="bold red")]
+                [Text(escape_line(f"found at {label_nodes(self.stale_reads.first, self.names)}"), style="bold red")]
                 if self.stale_reads.first
                 else []
             ),
             ops,
             *faults,
             *([Text(f"so far: {fault_counts}", style="dim")] if fault_counts else []),
-            *(Text(printable(named(note, self.names)), style="yellow") for note in self.notes),
+            *(Text(escape_line(label_nodes(note, self.names)), style="yellow") for note in self.notes),
         ]
         title = f"{Path(self.plan.target).name} on {self.plan.cluster}, {self.plan.workload or 'default workload'}, seed {self.plan.seed}"
-        return Panel(Group(*lines), title=Text(printable(title)), title_align="left", border_style="dim")
+        return Panel(Group(*lines), title=Text(escape_line(title)), title_align="left", border_style="dim")
 
     def _render_progress(self) -> list[Any]:
         """Return a progress bar if the length of the phase is known."""
@@ -191,7 +191,7 @@ class LiveView:
         up = [node for node in sorted(self.last_ok) if node not in silent]
         parts = [f"answering: {', '.join(up) or 'none'}"] if self.last_ok else []
         parts += [f"silent: {', '.join(f'{node} ({ns / 1e9:.0f} s)' for node, ns in silent.items())}"] if silent else []
-        return [Text(named("   ".join(parts), self.names), style="yellow" if silent else "")] if parts else []
+        return [Text(label_nodes("   ".join(parts), self.names), style="yellow" if silent else "")] if parts else []
 
     def _format_rates(self) -> str:
         if not self.recent:

@@ -9,17 +9,17 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from splitbrain.harness.promise import OBJECTS
+from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.setup import promised
-from splitbrain.harness.target import Access
-from splitbrain.harness.user_code import asked
+from splitbrain.harness.store.resolve import get_promised_model
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.util.user_code import call_hook
 
 
 async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
     """Let the target read its settings from a node that is ready, and correct the plan's promise. Raises the target's UsageError."""
-    await asked(setup.target.read_settings, access)
-    model = promised(setup.target, setup.workload, setup.options)
+    await call_hook(setup.target.read_settings, access)
+    model = get_promised_model(setup.target, setup.workload, setup.options)
     if model != setup.plan.promised:
         setup.plan.promised = model
         emit("promised", {"model": model})

@@ -9,16 +9,16 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.capabilities import Directed, client_of, missing
-from splitbrain.harness.cluster import Cluster
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find, is_registered, names
+from splitbrain.harness.core.protocols.capabilities import Directed, client_of, missing
+from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.registry import find, is_registered, list_registered
 from splitbrain.harness.run.steps import read_steps
-from splitbrain.harness.setup import check_fit, cluster_class, make_target, promised, workload_class, workload_on
+from splitbrain.harness.store.resolve import check_fit, load_cluster_class, make_target, get_promised_model, load_workload_class, create_workload
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Target, failover_time, node_names
-from splitbrain.harness.workload import Workload
+from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, node_names
+from splitbrain.harness.core.protocols.workload import Workload
 
 
 class Setup(NamedTuple):
@@ -40,7 +40,7 @@ class Setup(NamedTuple):
     @property
     def failover_s(self) -> float:
         """The failover time T. It is not cached, because an attached run may learn target options from the containers."""
-        return failover_time(self.target)
+        return get_failover_time(self.target)
 
     def has_elections(self, members: int) -> bool:
         """Return whether a failover is possible among this many nodes that hold data."""
@@ -62,21 +62,21 @@ class Setup(NamedTuple):
 
     def make_workload(self, nodes: Sequence[str], run_id: str) -> Workload:
         """Create the workload for the nodes that serve clients."""
-        return workload_on(nodes, self.plan, self.workload, self.options, run_id)
+        return create_workload(nodes, self.plan, self.workload, self.options, run_id)
 
 
 def set_up(plan: Plan) -> Setup:
     """Resolve the plan. Raise UsageError for names that do not exist, do not fit together, or do not work on this cluster."""
     target = make_target(plan)
-    workload = workload_class(plan, target)
+    workload = load_workload_class(plan, target)
     plan.workload = plan.workload or workload.name
     options = read_options(workload.options, plan.workload_options, f"workload {workload.name}")
     check_fit(target, workload, options)
-    plan.promised = promised(target, workload, options)  # recomputed: the plan may come from a run with other options
+    plan.promised = get_promised_model(target, workload, options)  # recomputed: the plan may come from a run with other options
     nodes = [] if plan.attach else target.node_names(plan.nodes)
-    setup = Setup(plan, target, workload, options, cluster_class(plan.cluster), nodes)
+    setup = Setup(plan, target, workload, options, load_cluster_class(plan.cluster), nodes)
     _check_steps(setup)
-    effects = _effects(setup)
+    effects = _resolve_effects(setup)
     _check_cluster(setup)
     return setup._replace(effects=effects)
 
@@ -91,7 +91,7 @@ def _check_steps(setup: Setup) -> None:
     read_steps(plan.steps, node_names(plan.nodes))
 
 
-def _effects(setup: Setup) -> frozenset[str]:
+def _resolve_effects(setup: Setup) -> frozenset[str]:
     """Return the effects that the requested faults need. Raise UsageError for an impossible nemesis or schedule.
 
     The names of attached nodes are not known yet, so any name is accepted.
@@ -101,7 +101,7 @@ def _effects(setup: Setup) -> frozenset[str]:
         if name in ("default", "all"):  # the default mix
             continue
         if not is_registered("faults", name) and not name.partition(":")[0].endswith(".py"):
-            raise UsageError(f"there is no nemesis {name!r}", way_out=f"there are: default, {', '.join(names('faults'))}")
+            raise UsageError(f"there is no nemesis {name!r}", way_out=f"there are: default, {', '.join(list_registered('faults'))}")
         find("faults", name)
     if plan.attach and not plan.schedule:
         return frozenset()

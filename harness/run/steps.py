@@ -24,7 +24,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
 
 class _Step(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True, tag_field="do", kw_only=True):
@@ -84,7 +84,7 @@ class Final(_Step, tag="final"):
 Step: TypeAlias = Call | Deliver | Answered | GiveUp | Hold | Away | Back | Round | Advance | Final
 
 
-def name_of(step: Step) -> str:
+def get_step_kind(step: Step) -> str:
     """Return the step's value of `do`."""
     return str(type(step).__struct_config__.tag)
 

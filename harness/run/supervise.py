@@ -19,16 +19,16 @@ import tempfile
 from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 
-from splitbrain.harness.children import end_with_parent, name_signal
-from splitbrain.harness.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, SplitbrainError
-from splitbrain.harness.user_code import told
+from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, SplitbrainError
+from splitbrain.harness.core.util.user_code import report_unexpected_error
 
 Main = Callable[[], int]
 FORWARDED = (signal.SIGINT, signal.SIGTERM)
 _FRAME = re.compile(r'\(most recent call first\):\n(?:  Garbage-collecting\n)?  File "(.*)", line (\d+) in (.*)')
 
 
-class Ended(NamedTuple):
+class ProcessExit(NamedTuple):
     """How the run's process ended.
 
     code         what it returned; None if it crashed
@@ -43,7 +43,7 @@ class Ended(NamedTuple):
     interrupted: bool = False
 
 
-def supervise(enclose: Callable[[Main], int], main: Main) -> Ended:
+def supervise(enclose: Callable[[Main], int], main: Main) -> ProcessExit:
     """Run `enclose(main)` in a child; `enclose` may fork again. Signals for the command reach the child exactly once."""
     with tempfile.TemporaryFile() as stacks, mmap.mmap(-1, 2) as record:  # `record` is shared with the child: (has returned, exit code)
 
@@ -63,18 +63,18 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> Ended:
             except KeyboardInterrupt:
                 code = EXIT_INTERRUPTED
             except Exception as error:
-                code = told(error)
+                code = report_unexpected_error(error)
             record[:] = bytes((1, code))
             return code
 
         status, interrupted = _fork_and_wait(enclosed)
         if record[0]:
-            return Ended(record[1], interrupted=interrupted)
+            return ProcessExit(record[1], interrupted=interrupted)
         if interrupted and status == EXIT_INTERRUPTED:  # the second Ctrl-C ends it at once
-            return Ended(EXIT_INTERRUPTED, interrupted=True)
+            return ProcessExit(EXIT_INTERRUPTED, interrupted=True)
         stacks.seek(0)
         traceback = stacks.read().decode(errors="replace")
-        return Ended(None, _describe(status, traceback), traceback, interrupted)
+        return ProcessExit(None, _describe_crash(status, traceback), traceback, interrupted)
 
 
 def _fork_and_wait(main: Main) -> tuple[int, bool]:
@@ -86,7 +86,7 @@ def _fork_and_wait(main: Main) -> tuple[int, bool]:
     try:
         child = os.fork()
         if child == 0:
-            _run(main, parent)
+            _run_child(main, parent)
 
         def forward(number: int, _frame: object) -> None:
             forwarded.append(number)
@@ -112,12 +112,12 @@ def _fork_and_wait(main: Main) -> tuple[int, bool]:
     return code if code >= 0 else 128 - code, bool(forwarded)
 
 
-def _run(main: Main, parent: int) -> NoReturn:
+def _run_child(main: Main, parent: int) -> NoReturn:
     """Run `main` in the forked child, and exit with its code."""
     code = EXIT_INTERNAL
     try:
         os.setpgid(0, 0)  # Ctrl-C reaches only the command, which forwards it
-        end_with_parent(parent)
+        exit_with_parent(parent)
         for number in FORWARDED:
             signal.signal(number, signal.default_int_handler)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED)
@@ -131,11 +131,11 @@ def _run(main: Main, parent: int) -> NoReturn:
         os._exit(code)
 
 
-def _describe(status: int, traceback: str) -> str:
+def _describe_crash(status: int, traceback: str) -> str:
     """Describe what ended the process and where. Through namespaces, a signal arrives as 128 + its number."""
     if not 128 < status < 128 + signal.NSIG:
         return f"the run's process exited with code {status} before the run was over, as when a client library calls exit()"
-    message = f"the run's process was killed by {name_signal(status - 128)}"
+    message = f"the run's process was killed by {format_signal(status - 128)}"
     if status - 128 == signal.SIGKILL:
         return f"{message}, as when memory runs out"
     _, found, current = traceback.partition("Current thread")

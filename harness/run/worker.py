@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import Protocol
 
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 class Worker(Protocol):

@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.masking import mask_data, may_hold_secret
-from splitbrain.harness.store.toml_file import DEEPEST, is_too_deep
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.masking import mask_data, may_hold_secret
+from splitbrain.harness.store.toml_file import MAX_NESTING, is_too_deep
 
 
 class _Nodes(msgspec.Struct):
@@ -33,8 +33,8 @@ class _Faults(msgspec.Struct):
     faults: dict[str, dict[str, Any]]
 
 
-OUR_WORDS = ("event", "phase", "model")  # the verdict depends on them, and they hold only Splitbrain's own words
-SHAPES: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _Faults}  # the events that every reader relies on
+UNMASKED_FIELDS = ("event", "phase", "model")  # the verdict depends on them, and they hold only Splitbrain's own words
+EVENT_SCHEMAS: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _Faults}  # the events that every reader relies on
 
 
 class EventLog:
@@ -58,7 +58,7 @@ class EventLog:
         event = {"time": self.now(), "event": kind, **fields}
         line = self._encode(event) + b"\n"
         if may_hold_secret(line) and (masked := mask_data(plain := msgspec.json.decode(line))) != plain:
-            event = {**masked, **{name: plain[name] for name in OUR_WORDS if name in plain}}
+            event = {**masked, **{name: plain[name] for name in UNMASKED_FIELDS if name in plain}}
             line = self._encode(event) + b"\n"
         self.seen.append(event)
         try:
@@ -88,7 +88,7 @@ def read_events(path: Path) -> list[dict[str, Any]]:
     events: list[dict[str, Any]] = []
     damaged_line = 0
     for number, line in enumerate(path.read_bytes().split(b"\n"), 1):
-        event = _event(line)
+        event = _parse_event(line)
         if event is None:
             damaged_line = damaged_line or (number if line else 0)
             continue
@@ -101,13 +101,13 @@ def read_events(path: Path) -> list[dict[str, Any]]:
     return events
 
 
-def _event(line: bytes) -> dict[str, Any] | None:
+def _parse_event(line: bytes) -> dict[str, Any] | None:
     try:
         event = msgspec.json.decode(line, type=dict[str, Any])
         if not isinstance(event.get("event"), str) or not isinstance(event.get("time"), int):
             return None
-        if event["event"] in SHAPES:
-            msgspec.convert(event, SHAPES[event["event"]])
+        if event["event"] in EVENT_SCHEMAS:
+            msgspec.convert(event, EVENT_SCHEMAS[event["event"]])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
-    return None if line.count(b"[") + line.count(b"{") > DEEPEST and is_too_deep(event) else event
+    return None if line.count(b"[") + line.count(b"{") > MAX_NESTING and is_too_deep(event) else event

@@ -12,9 +12,9 @@ import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from splitbrain.harness.masking import MASK_IN_COMMAND, mask, mask_bytes
+from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask, mask_bytes
 
-BLOCK = 1 << 20
+BLOCK_BYTES = 1 << 20
 MASKED_WHEN_WRITTEN = ("plan.toml", "checks.json", "history.jsonl", "events.jsonl", "schedule.toml", "messages.jsonl")
 
 
@@ -31,40 +31,40 @@ def replace_file(path: Path, content: str | bytes | Iterable[bytes]) -> None:
             temporary.unlink(missing_ok=True)
 
 
-def is_plain_file(path: Path) -> bool:
+def is_regular_file(path: Path) -> bool:
     """Return whether the path is a regular file, not a symbolic link, a pipe or a device."""
     return not path.is_symlink() and path.is_file()
 
 
-def read_plain(path: Path) -> bytes:
+def read_regular_file(path: Path) -> bytes:
     """Return a regular file's content, or b"" if there is none or it cannot be read."""
     try:
-        return path.read_bytes() if is_plain_file(path) else b""
+        return path.read_bytes() if is_regular_file(path) else b""
     except OSError:
         return b""
 
 
-def plain_files(folder: Path) -> list[Path]:
+def list_regular_files(folder: Path) -> list[Path]:
     """Return the regular files below a folder, sorted, without following links."""
     found = (Path(parent, name) for parent, _, names in os.walk(folder) for name in names)
-    return sorted(filter(is_plain_file, found))
+    return sorted(filter(is_regular_file, found))
 
 
-def masked_blocks(path: Path) -> Iterator[bytes]:
+def iter_masked_blocks(path: Path) -> Iterator[bytes]:
     """Yield a file's content with secrets masked, in blocks of whole lines."""
     with path.open("rb") as file:
-        while block := file.read(BLOCK):
+        while block := file.read(BLOCK_BYTES):
             yield mask_bytes(block + file.readline())
 
 
 def mask_files(folder: Path) -> None:
     """Remove secrets from the logs and other files that nodes, libraries and the user's code left in a run folder."""
-    for path in plain_files(folder):
+    for path in list_regular_files(folder):
         if path.parent == folder and path.name in MASKED_WHEN_WRITTEN:
             continue
         with contextlib.suppress(OSError):  # a full disk must not cost the verdict
             with path.open("rb") as file:
-                changed = any(file.read(len(block)) != block for block in masked_blocks(path))
+                changed = any(file.read(len(block)) != block for block in iter_masked_blocks(path))
             if changed:
                 _mask_or_remove(path)
 
@@ -72,7 +72,7 @@ def mask_files(folder: Path) -> None:
 def _mask_or_remove(path: Path) -> None:
     """Replace a file by its masked copy. If that cannot be written, remove the file, since run folders get shared."""
     try:
-        replace_file(path, masked_blocks(path))
+        replace_file(path, iter_masked_blocks(path))
     except OSError as error:
         path.unlink()
         print(f"{path} contained a secret that could not be masked ({error.strerror}), so it was removed", file=sys.stderr)

@@ -13,9 +13,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.masking import mask_data, mask_value, may_hold_secret
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.masking import mask_data, mask_value, may_hold_secret
+from splitbrain.harness.core.op import Op
 
 
 class NotJson(UsageError):

@@ -10,16 +10,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, BinaryIO, NamedTuple
 
-from splitbrain.harness.store.files import is_plain_file, plain_files
+from splitbrain.harness.store.files import is_regular_file, list_regular_files
 
-SERVICE = "service.log"
-STAMP = 13
+SERVICE_LOG = "service.log"
+STAMP_LENGTH = 13
 DAY_NS = 24 * 3600 * 1_000_000_000
-EARLY_NS = 60_000_000_000  # lines may seem a little older than the run
-BLOCK, MOST_BYTES = 1 << 16, 1 << 23  # where the binary search stops; how much of each file is read in total
+MAX_EARLY_NS = 60_000_000_000  # lines may seem a little older than the run
+BLOCK_BYTES, MAX_READ_BYTES = 1 << 16, 1 << 23  # where the binary search stops; how much of each file is read in total
 
 
-def _node_folders(logs: Path) -> list[Path]:
+def _list_node_folders(logs: Path) -> list[Path]:
     """Return the nodes' folders. Links are skipped: they may lead to any file of the user, which a report would then quote."""
     if logs.is_symlink() or not logs.is_dir():
         return []
@@ -30,7 +30,7 @@ class NodeLogs(Mapping[str, list[str]]):
     """A node's files: path below its folder -> lines."""
 
     def __init__(self, folder: Path) -> None:
-        self._files = {str(path.relative_to(folder)): path for path in plain_files(folder)}
+        self._files = {str(path.relative_to(folder)): path for path in list_regular_files(folder)}
 
     def __getitem__(self, name: str) -> list[str]:
         return self._files[name].read_text(errors="replace").splitlines()
@@ -46,7 +46,7 @@ class RunLogs(Mapping[str, NodeLogs]):
     """Node -> its files. Empty for a run without logs."""
 
     def __init__(self, folder: Path) -> None:
-        self._nodes = {path.name: path for path in _node_folders(folder)}
+        self._nodes = {path.name: path for path in _list_node_folders(folder)}
 
     def __getitem__(self, node: str) -> NodeLogs:
         return NodeLogs(self._nodes[node])
@@ -58,7 +58,7 @@ class RunLogs(Mapping[str, NodeLogs]):
         return len(self._nodes)
 
 
-class Line(NamedTuple):
+class LogLine(NamedTuple):
     """A line that a node logged. `time` is when it reached the controller, in ns since the start of the run."""
 
     time: int
@@ -71,28 +71,28 @@ class ServiceLines:
 
     def __init__(self, folder: Path, events: Sequence[Mapping[str, Any]]) -> None:
         start = next((event for event in events if event["event"] == "start" and isinstance(event.get("wall_ns"), int)), None)
-        known = start is not None and events[-1]["time"] < DAY_NS - EARLY_NS  # a line has only the time of day
+        known = start is not None and events[-1]["time"] < DAY_NS - MAX_EARLY_NS  # a line has only the time of day
         self._start_time_of_day = (start["wall_ns"] - start["time"]) % DAY_NS if start is not None else 0
-        files = (node / SERVICE for node in _node_folders(folder))
-        self._budgets = dict.fromkeys(filter(is_plain_file, files), MOST_BYTES) if known else {}
+        files = (node / SERVICE_LOG for node in _list_node_folders(folder))
+        self._budgets = dict.fromkeys(filter(is_regular_file, files), MAX_READ_BYTES) if known else {}
 
-    def between(self, begin: int, end: int) -> Iterator[Line]:
+    def between(self, begin: int, end: int) -> Iterator[LogLine]:
         """Yield each node's lines between two times (ns since the start of the run)."""
         for path, left in self._budgets.items():
             with path.open("rb") as file:
                 start = self._seek(file, path.stat().st_size, begin)
-                while raw := file.readline(BLOCK):
+                while raw := file.readline(BLOCK_BYTES):
                     time = self._parse_time(raw)
                     if file.tell() - start > left or (time is not None and time > end):
                         break
                     if time is not None and time >= begin:
-                        yield Line(time, path.parent.name, raw[STAMP:].decode(errors="replace").strip())
+                        yield LogLine(time, path.parent.name, raw[STAMP_LENGTH:].decode(errors="replace").strip())
                 self._budgets[path] = left - (file.tell() - start)
 
     def _seek(self, file: BinaryIO, size: int, begin: int) -> int:
         """Seek, by binary search, to the start of a line shortly before the time `begin`, and return that offset."""
         low, high = 0, size
-        while high - low > BLOCK:
+        while high - low > BLOCK_BYTES:
             middle = (low + high) // 2
             file.seek(middle)
             file.readline()
@@ -110,4 +110,4 @@ class ServiceLines:
         except ValueError:
             return None
         of_day = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + thousandths * 1_000_000
-        return (of_day - self._start_time_of_day + EARLY_NS) % DAY_NS - EARLY_NS
+        return (of_day - self._start_time_of_day + MAX_EARLY_NS) % DAY_NS - MAX_EARLY_NS

@@ -17,15 +17,15 @@ from typing import Any
 import msgspec
 import tomli_w
 
-from splitbrain.harness.cluster import Attach, Ssh
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.registry import Untrusted, split_file
+from splitbrain.harness.core.protocols.cluster import Attach, Ssh
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.store.trust import is_own_file, is_run_folder, recorded_paths
+from splitbrain.harness.store.trust import is_own_file, is_run_folder, get_recorded_paths
 
 ID_LINE = "# plan "  # begins a stored plan; a random number follows, so that equal plans of different projects have different records
-PROGRAMS = ("bin", "client")  # options of targets that name a program
+PROGRAM_OPTIONS = ("bin", "client")  # options of targets that name a program
 
 
 class Plan(msgspec.Struct, omit_defaults=True, forbid_unknown_fields=True):
@@ -127,7 +127,7 @@ def read_plan(path: Path, allow_code: bool = False, *, of_run: bool = False, loc
     locate  if False, return the names as they are written
     """
     tables, paths = _load(path)
-    plan, run = plan_from_mapping(tables, str(path)), path.parent if of_run else run_of_plan(path)
+    plan, run = plan_from_mapping(tables, str(path)), path.parent if of_run else find_run_folder(path)
     if not locate:
         return plan
     if paths is not None:
@@ -147,7 +147,7 @@ def _load(path: Path) -> tuple[dict[str, Any], dict[str, str] | None]:
         raise UsageError(f"{path} cannot be read: {error}", way_out="give the path of a plan.toml") from error
     except tomllib.TOMLDecodeError as error:
         raise UsageError(f"{path} is not TOML: {error}", way_out="fix the line named") from error
-    return tables, recorded_paths(first.removeprefix(ID_LINE), tables) if first.startswith(ID_LINE) else None
+    return tables, get_recorded_paths(first.removeprefix(ID_LINE), tables) if first.startswith(ID_LINE) else None
 
 
 def is_recorded(path: Path) -> bool:
@@ -158,7 +158,7 @@ def is_recorded(path: Path) -> bool:
         return False
 
 
-def run_of_plan(path: Path) -> Path | None:
+def find_run_folder(path: Path) -> Path | None:
     """Return the run folder that a plan is in, as the run's own or as the result of `shrink`; None for a standalone plan."""
     folder = path.absolute().parent
     return next((each for each in (folder, *([folder.parent] if folder.name == "shrunk" else [])) if is_run_folder(each)), None)
@@ -169,12 +169,12 @@ def is_code(name: str) -> bool:
     return split_file(name) is not None or ":" in name
 
 
-def names_of_code(plan: Plan) -> list[str]:
+def list_code_names(plan: Plan) -> list[str]:
     """Return the Python files and modules that a run of this plan imports."""
     return [name for name in (plan.target, plan.workload, plan.cluster, *plan.nemesis, *plan.own_faults) if is_code(name)]
 
 
-def rename_files(plan: Plan, change: Callable[[str], str]) -> None:
+def map_file_names(plan: Plan, change: Callable[[str], str]) -> None:
     """Apply a function to every name in the plan that may be a file."""
     plan.target, plan.workload, plan.cluster, plan.schedule = map(change, (plan.target, plan.workload, plan.cluster, plan.schedule))
     plan.nemesis, plan.own_faults = list(map(change, plan.nemesis)), list(map(change, plan.own_faults))
@@ -184,13 +184,13 @@ def _restore_paths(plan: Plan, paths: dict[str, str], run: Path, allow_code: boo
     """Replace the relative names in the user's own plan by the absolute paths that were recorded."""
 
     def restore(name: str) -> str:
-        if name not in paths or os.path.exists(_file_of(paths[name])):
+        if name not in paths or os.path.exists(_strip_class(paths[name])):
             return paths.get(name, name)
         if not is_code(name):  # the project has moved, or the file is gone
             return name
         return locate_name(name, run) if allow_code else Untrusted(locate_name(name, run))
 
-    rename_files(plan, restore)
+    map_file_names(plan, restore)
     plan.store = restore(plan.store)
     for option, value in plan.target_options.items():
         if isinstance(value, str) and os.path.exists(paths.get(value, "")):
@@ -201,26 +201,26 @@ def _mark_foreign(plan: Plan, run: Path, allow_code: bool) -> None:
     """Locate the files of a run that is not in the trust record, and mark those that are not the user's own."""
 
     def mark(name: str) -> str:
-        if not is_code(name) or (split_file(name) and is_own_file(_file_of(name), run, plan.store)):
+        if not is_code(name) or (split_file(name) and is_own_file(_strip_class(name), run, plan.store)):
             return name
-        found = locate_name(_relocated(name), run)
+        found = locate_name(_relocate(name), run)
         return found if allow_code else Untrusted(found)
 
     schedule, plan.schedule = plan.schedule, ""  # a schedule is data, not code
-    rename_files(plan, mark)
+    map_file_names(plan, mark)
     plan.schedule = schedule
-    for name in PROGRAMS:
+    for name in PROGRAM_OPTIONS:
         if isinstance(value := plan.target_options.get(name), str):
-            plan.target_options[name] = _relocated(value)
+            plan.target_options[name] = _relocate(value)
 
 
-def _file_of(name: str) -> str:
+def _strip_class(name: str) -> str:
     return (split_file(name) or (name, ""))[0]
 
 
-def _relocated(name: str) -> str:
+def _relocate(name: str) -> str:
     """Map an absolute path from another machine to its longest suffix that exists below the current folder."""
-    file = _file_of(name)
+    file = _strip_class(name)
     if not os.path.isabs(file) or os.path.exists(file):
         return name
     parts = Path(file).parts[-20:]
@@ -230,10 +230,10 @@ def _relocated(name: str) -> str:
 
 def locate_name(name: str, beside: Path) -> str:
     """Return one name as `locate_files` would resolve it."""
-    return _located(name, _places(beside))
+    return _locate(name, _list_search_folders(beside))
 
 
-def _places(beside: Path | None) -> list[Path]:
+def _list_search_folders(beside: Path | None) -> list[Path]:
     return [Path.cwd(), *((folder := beside.absolute()), *folder.parents)] if beside is not None else [Path.cwd()]
 
 
@@ -243,15 +243,15 @@ def locate_files(plan: Plan, beside: Path | None = None) -> None:
     Relative names are searched in the current folder, then next to the plan and in its parent folders (a run's plan is in store/RUN/). A
     link to the folder is resolved, since `latest` points to the new run before store/latest/schedule.toml is read.
     """
-    folders = _places(beside)
-    plan.target, plan.workload, plan.schedule = (_located(name, folders) for name in (plan.target, plan.workload, plan.schedule))
-    plan.nemesis = [_located(name, folders) for name in plan.nemesis]
-    own = [*(_located(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
+    folders = _list_search_folders(beside)
+    plan.target, plan.workload, plan.schedule = (_locate(name, folders) for name in (plan.target, plan.workload, plan.schedule))
+    plan.nemesis = [_locate(name, folders) for name in plan.nemesis]
+    own = [*(_locate(name, folders) for name in plan.own_faults), *(name for name in plan.nemesis if ".py" in name)]
     plan.own_faults = list(dict.fromkeys(own))
-    plan.target_options = {name: _located_option(value, folders) for name, value in plan.target_options.items()}
+    plan.target_options = {name: _locate_option(value, folders) for name, value in plan.target_options.items()}
 
 
-def _located_option(value: Any, folders: Sequence[Path]) -> Any:
+def _locate_option(value: Any, folders: Sequence[Path]) -> Any:
     """Make an option's value absolute if it begins with ./ or ../ and names a file in one of the folders."""
     if not isinstance(value, str) or not value.startswith(("./", "../")):
         return value
@@ -259,7 +259,7 @@ def _located_option(value: Any, folders: Sequence[Path]) -> Any:
     return os.path.normpath(found) if found is not None else value
 
 
-def _located(name: str, folders: Sequence[Path]) -> str:
+def _locate(name: str, folders: Sequence[Path]) -> str:
     if isinstance(name, Untrusted):  # it was located when it was marked
         return name
     stem, ending, class_suffix = next((parts for ending in (".py", ".toml") if (parts := name.rpartition(ending))[1]), ("", "", ""))

@@ -14,11 +14,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import SplitbrainError
-from splitbrain.harness.masking import mask_option
-from splitbrain.harness.registry import split_file
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.store.files import replace_file
-from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, names_of_code, read_plan, rename_files
+from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, read_plan, map_file_names
 from splitbrain.harness.store.trust import record_run
 
 
@@ -27,7 +27,7 @@ def store_plan(plan: Plan, path: Path) -> None:
     paths: dict[str, str] = {}
 
     def shorten(name: str) -> str:
-        relative = relative_name(name)
+        relative = make_relative(name)
         if relative != name:
             paths[relative] = name
         return relative
@@ -38,14 +38,14 @@ def store_plan(plan: Plan, path: Path) -> None:
         return shorten(value) if inside else mask_option(value)
 
     stored = msgspec.structs.replace(plan, store=shorten(plan.store), workload_options=mask_option(plan.workload_options))
-    rename_files(stored, shorten)
+    map_file_names(stored, shorten)
     stored.target_options = {name: shorten_option(value) for name, value in plan.target_options.items()}
     identifier, text = os.urandom(8).hex(), format_plan(stored)
     replace_file(path, f"{ID_LINE}{identifier}\n{text}")
     record_run(identifier, tomllib.loads(text), paths)
 
 
-def relative_name(name: str) -> str:
+def make_relative(name: str) -> str:
     """Make an absolute name relative to the current folder: `./db/target.py:Class`. Return any other name unchanged."""
     if not os.path.isabs(name):
         return name
@@ -62,14 +62,14 @@ def adopt_run(folder: Path, sent: Mapping[str, str]) -> None:
     try:
         plan = read_plan(folder / "plan.toml", locate=False)
         local = {os.path.normpath(remote): local_name for remote, local_name in sent.items()}
-        if all(os.path.normpath(name) in local for name in names_of_code(plan)):
-            rename_files(plan, lambda name: _absolute(local.get(os.path.normpath(name), name)))
+        if all(os.path.normpath(name) in local for name in list_code_names(plan)):
+            map_file_names(plan, lambda name: _make_absolute(local.get(os.path.normpath(name), name)))
             plan.store = str(folder.parent)
             store_plan(plan, folder / "plan.toml")
     except (SplitbrainError, OSError):
         return  # it can still be read as a foreign run
 
 
-def _absolute(name: str) -> str:
+def _make_absolute(name: str) -> str:
     file, suffix = split_file(name) or (name if name.endswith(".toml") else "", "")
     return os.path.abspath(file) + suffix if os.path.isfile(file) else name

@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.verdict import SCHEMA, Anomaly, AtEnd, Example, Known, Primaries, Valid, Verdict, worst
+from splitbrain.harness.core.verdict import SCHEMA_VERSION, Anomaly, AtEnd, Example, Known, Primaries, Valid, Verdict, worst_verdict
 
-INCOMPLETE = "the explanation is incomplete: "  # a note that begins like this is shown with every verdict
+INCOMPLETE_PREFIX = "the explanation is incomplete: "  # a note that begins like this is shown with every verdict
 
 
 class Results(msgspec.Struct):
@@ -86,17 +86,17 @@ class Results(msgspec.Struct):
         return {True: 0, False: 1, None: 254}.get(self.valid, 2)  # type: ignore[arg-type]
 
 
-def schema_text() -> str:
+def format_schema() -> str:
     """Return the JSON Schema of results.json."""
     components = msgspec.json.schema(Results)
     described = {"$schema": "https://json-schema.org/draft/2020-12/schema", "title": "Splitbrain's results.json", **components}
     return msgspec.json.format(msgspec.json.encode(described), indent=2).decode() + "\n"
 
 
-def compose(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[str]) -> Results:
+def combine_verdicts(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[str]) -> Results:
     """Combine the checkers' verdicts into results with the worst verdict, and all anomalies and models."""
-    valid: Valid = worst(verdict.valid for verdict in verdicts.values())
-    results = Results(SCHEMA, path, valid, expected=expected, notes=notes)
+    valid: Valid = worst_verdict(verdict.valid for verdict in verdicts.values())
+    results = Results(SCHEMA_VERSION, path, valid, expected=expected, notes=notes)
     reasons = []
     for name, verdict in verdicts.items():
         entry: dict[str, Any] = {"valid": verdict.valid}
@@ -121,6 +121,6 @@ def compose(path: str, verdicts: dict[str, Verdict], expected: str, notes: list[
     return results
 
 
-def cannot_judge(path: str, error: str) -> Results:
+def make_error_results(path: str, error: str) -> Results:
     """Return the results for a path that cannot be checked, with the reason."""
-    return Results(SCHEMA, path, None, error=error)
+    return Results(SCHEMA_VERSION, path, None, error=error)

@@ -13,20 +13,20 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from splitbrain.harness.errors import SetupError, UsageError
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.provenance import store_plan
 
 LATEST = "latest"
 
 
-def new_run(store: Path, plan: Plan, run_id: str) -> Path:
+def create_run_folder(store: Path, plan: Plan, run_id: str) -> Path:
     """Create the folder `<time>-<target>-<run id>` with the plan in it, point `latest` to it, and return it."""
-    from splitbrain.harness.store.checks import store_checkers
+    from splitbrain.harness.store.stored_checkers import store_checkers
 
     name = f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-{Path(plan.target.split(':')[0]).stem}-{run_id}"
     folder = store / name
-    with written(store, "nothing was started"):
+    with report_write_errors(store, "nothing was started"):
         (folder / "logs").mkdir(parents=True)
         store_plan(plan, folder / "plan.toml")
         store_checkers(folder, plan)
@@ -37,7 +37,7 @@ def new_run(store: Path, plan: Plan, run_id: str) -> Path:
 
 
 @contextlib.contextmanager
-def written(store: Path, left: str) -> Iterator[None]:
+def report_write_errors(store: Path, left: str) -> Iterator[None]:
     """Turn an OSError in the body into a SetupError about the store. `left` describes the state that things are left in."""
     try:
         yield
@@ -46,19 +46,19 @@ def written(store: Path, left: str) -> Iterator[None]:
         raise SetupError(message, left, "free some space, or name another folder: --store DIR") from error
 
 
-def run_folder(store: Path, name: str) -> Path:
+def find_stored_run(store: Path, name: str) -> Path:
     """Return the folder of a run, given its path, a unique part of its name, or `latest`. Raise UsageError if there is none."""
     for folder in (Path(name), store / name):
         if os.path.isfile(folder / "plan.toml"):
             return folder.parent / os.readlink(folder) if folder.is_symlink() else folder
-    found = [path.name for path in runs(store)]
+    found = [path.name for path in list_stored_runs(store)]
     if name and (matching := [run for run in found if name in run]) and len(matching) == 1:
         return store / matching[0]
     latest = ", ".join(found[-5:]) or "none"
     raise UsageError(f"no run {name!r} is stored in {store}", way_out=f"the latest runs are: {latest}; see `splitbrain list runs`")
 
 
-def runs(store: Path) -> list[Path]:
+def list_stored_runs(store: Path) -> list[Path]:
     """Return the folders of the stored runs, oldest first."""
     if not store.is_dir():
         return []

@@ -9,16 +9,16 @@ import tomllib
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.history.saved import as_text, old_encoding
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.text_encoding import normalize_text, describe_encoding_error
 
-DEEPEST = 64  # of tables and arrays, because code that walks through data is recursive
+MAX_NESTING = 64  # of tables and arrays, because code that walks through data is recursive
 
 
 def is_too_deep(value: Any) -> bool:
     """Return whether lists and mappings are nested more than MAX_NESTING levels deep."""
     level = [value]
-    for _ in range(DEEPEST):
+    for _ in range(MAX_NESTING):
         containers = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
         level = [inner for container in containers for inner in container]
         if not level:
@@ -28,18 +28,18 @@ def is_too_deep(value: Any) -> bool:
 
 def load_toml(path: Path) -> dict[str, Any]:
     """Return the file's tables. Raise OSError, tomllib.TOMLDecodeError, or UsageError for a legacy encoding or deep nesting."""
-    data = as_text(path, path.read_bytes())
+    data = normalize_text(path, path.read_bytes())
     try:
         tables = tomllib.loads(data.decode())
     except RecursionError:
         tables = None
     except UnicodeDecodeError as error:
-        where, what, hint = old_encoding(path, data, error)
+        where, what, hint = describe_encoding_error(path, data, error)
         raise UsageError(f"{where}: {what}", way_out=hint) from error
     except tomllib.TOMLDecodeError:
         raise
     except ValueError as error:  # a number with thousands of digits
         raise UsageError(f"{path} has a number that is too long", way_out="shorten it") from error
     if tables is None or is_too_deep(tables):  # dotted keys nest without recursion in the parser
-        raise UsageError(f"{path} is nested too deeply", way_out=f"use at most {DEEPEST} levels of tables and arrays")
+        raise UsageError(f"{path} is nested too deeply", way_out=f"use at most {MAX_NESTING} levels of tables and arrays")
     return tables

@@ -17,10 +17,10 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.store.files import read_plain, replace_file
+from splitbrain.harness.store.files import read_regular_file, replace_file
 
 PROJECT_MARKS = (".git", ".hg", "pyproject.toml")
-INSTALLED = frozenset({"site-packages", "dist-packages", "node_modules"})  # inside a project, but not written by its user
+INSTALLED_FOLDERS = frozenset({"site-packages", "dist-packages", "node_modules"})  # inside a project, but not written by its user
 _written: dict[str, bytes] = {}  # this process's entries, in case no folder can be written
 
 
@@ -29,7 +29,7 @@ def record_run(name: str, plan: Mapping[str, Any], paths: Mapping[str, str]) -> 
     _write(_run_key(name, plan), json.dumps(paths).encode())
 
 
-def recorded_paths(name: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
+def get_recorded_paths(name: str, plan: Mapping[str, Any]) -> dict[str, str] | None:
     """Return the paths that were recorded with this plan, or None if the user did not make it."""
     try:
         paths = json.loads(_read(_run_key(name, plan)))
@@ -63,7 +63,7 @@ def _run_key(name: str, plan: Mapping[str, Any]) -> str:
 
 def _write(key: str, content: bytes) -> None:
     _written[key] = content
-    for root in _roots():
+    for root in _iter_record_folders():
         with contextlib.suppress(OSError):
             root.mkdir(mode=0o700, parents=True, exist_ok=True)
             if _is_private(root):
@@ -73,11 +73,11 @@ def _write(key: str, content: bytes) -> None:
 
 
 def _read(key: str) -> bytes:
-    found = (read_plain(root / key) for root in _roots() if _is_private(root))
+    found = (read_regular_file(root / key) for root in _iter_record_folders() if _is_private(root))
     return _written.get(key) or next(filter(None, found), b"")
 
 
-def _roots() -> Iterator[Path]:
+def _iter_record_folders() -> Iterator[Path]:
     state = os.environ.get("XDG_STATE_HOME", "")
     base = state if os.path.isabs(state) else os.path.expanduser("~/.local/state")
     if os.path.isabs(base):
@@ -95,7 +95,7 @@ def _is_private(folder: Path) -> bool:
         return False
 
 
-def project_of(run: Path, store: str) -> Path | None:
+def find_project(run: Path, store: str) -> Path | None:
     """Return the enclosing repository or Python project, else the current folder; None if that is too broad to be trusted.
 
     `store` is the store as the run's plan names it.
@@ -104,13 +104,13 @@ def project_of(run: Path, store: str) -> Path | None:
     if _is_store(run.parent, store) and here.is_relative_to(run.parent):
         here = run.parent.parent
     marked = (folder for folder in (here, *here.parents) if any(os.path.exists(folder / mark) for mark in PROJECT_MARKS))
-    project = next((folder for folder in marked if not _is_wide(folder)), here)
-    if project.stat().st_mode & stat.S_ISVTX or (_is_wide(project) and not is_in_store_of(project, run, store)):
+    project = next((folder for folder in marked if not _is_too_broad(folder)), here)
+    if project.stat().st_mode & stat.S_ISVTX or (_is_too_broad(project) and not is_in_store_of(project, run, store)):
         return None
     return project
 
 
-def _is_wide(folder: Path) -> bool:
+def _is_too_broad(folder: Path) -> bool:
     """Return whether the folder may contain arbitrary downloads: it is the home folder, above it, or sticky like /tmp."""
     return Path(os.path.realpath(os.path.expanduser("~"))).is_relative_to(folder) or bool(folder.stat().st_mode & stat.S_ISVTX)
 
@@ -128,15 +128,15 @@ def is_in_store_of(project: Path, run: Path, store: str) -> bool:
 def is_own_file(path: str, run: Path, store: str) -> bool:
     """Return whether `path` is the real absolute path of a file of the user's, in the project and outside every store and run."""
     try:
-        file, project = Path(path), project_of(run, store)
+        file, project = Path(path), find_project(run, store)
         # No parent folder may be a link (/proc/self/cwd is one). The file itself may be, if its destination also qualifies.
         real = os.path.join(os.path.realpath(file.parent), file.name)
-        return project is not None and path == real and all(_lies_in(project, each, run, store) for each in (file, file.resolve()))
+        return project is not None and path == real and all(_is_project_file(project, each, run, store) for each in (file, file.resolve()))
     except (OSError, ValueError, RuntimeError):  # a name that is too long, has a zero byte, or is a loop of links
         return False
 
 
-def _lies_in(project: Path, file: Path, run: Path, store: str) -> bool:
+def _is_project_file(project: Path, file: Path, run: Path, store: str) -> bool:
     if not file.is_file() or not file.is_relative_to(project) or file.is_relative_to(run.resolve()):
         return False
     if file.stat().st_uid not in (os.geteuid(), project.stat().st_uid):
@@ -144,7 +144,7 @@ def _lies_in(project: Path, file: Path, run: Path, store: str) -> bool:
     between = [folder for folder in file.parents if folder != project and folder.is_relative_to(project)]
     stores = (run.resolve().parent, project / "store", Path.cwd() / "store", project / store)
     return not any(
-        folder in stores or folder.name in INSTALLED or (folder / "pyvenv.cfg").exists() or is_run_folder(folder) for folder in between
+        folder in stores or folder.name in INSTALLED_FOLDERS or (folder / "pyvenv.cfg").exists() or is_run_folder(folder) for folder in between
     )
 
 

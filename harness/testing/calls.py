@@ -20,11 +20,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import EXIT_INTERRUPTED, SetupError, UsageError
-from splitbrain.harness.registry import ALLOW_CODE
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError
+from splitbrain.harness.core.registry import ALLOW_CODE
 from splitbrain.harness.store.results import Results
 
-HEAL_S = 60.0  # for healing, the last reads and the verdict of an interrupted run
+HEAL_TIMEOUT_S = 60.0  # for healing, the last reads and the verdict of an interrupted run
 PR_SET_PDEATHSIG = 1
 _libc = ctypes.CDLL(None) if sys.platform == "linux" else None
 
@@ -44,14 +44,14 @@ class Judged:
         self.valid: bool = results.valid is True or (allow_unknown and self.unknown)
 
     def __str__(self) -> str:
-        from splitbrain.harness.report.text import run_text, verdict_text
+        from splitbrain.harness.report.text import format_run_verdict, format_verdict
 
-        return run_text(self.folder, self.results) if (self.folder / "plan.toml").is_file() else verdict_text(self.results)
+        return format_run_verdict(self.folder, self.results) if (self.folder / "plan.toml").is_file() else format_verdict(self.results)
 
     def __repr__(self) -> str:
-        from splitbrain.harness.report.summary import labels
+        from splitbrain.harness.report.summary import build_summary_parts
 
-        label, text = labels(self.results)[0]
+        label, text = build_summary_parts(self.results)[0]
         return f"<{label}: {text.removeprefix(f'{self.results.path}: ')}>"
 
 
@@ -72,13 +72,13 @@ def run(
     __tracebackhide__ = True  # pytest shows the caller's line
     command = [sys.executable, "-P", "-m", "splitbrain", "run", *([os.fspath(target)] if target else []), "--json"]
     for flag, values in (("-o", options), ("-w", workload_options)):
-        command += [word for name, value in (values or {}).items() for word in (flag, f"{name}={_text(value)}")]
+        command += [word for name, value in (values or {}).items() for word in (flag, f"{name}={_format_argument(value)}")]
     for name, value in settings.items():
         flag = f"--{name.rstrip('_').replace('_', '-')}"
-        value = [f"{key}={_text(each)}" for key, each in value.items()] if isinstance(value, Mapping) else value
+        value = [f"{key}={_format_argument(each)}" for key, each in value.items()] if isinstance(value, Mapping) else value
         for each in value if isinstance(value, list | tuple) else [value]:
-            command += [flag] if each is True else [] if each is False or each is None else [flag, _text(each)]
-    code, out, err = _ended(command)
+            command += [flag] if each is True else [] if each is False or each is None else [flag, _format_argument(each)]
+    code, out, err = _run_process(command)
     line = next((line for line in out.splitlines() if line.startswith("{")), "")
     if not line:
         if code < 0 or code == EXIT_INTERRUPTED:
@@ -102,17 +102,17 @@ def check(
     `as_` is the model, such as "register" or FILE.py:Class; by default it is inferred from the operations. `options` go to its checker.
     `allow_code` permits executing the code that another user's run names. Raise UsageError if the history cannot be checked.
     """
-    from splitbrain.harness.judge.case import Question
-    from splitbrain.harness.judge.judging import judge_path
+    from splitbrain.harness.check.case import CheckRequest
+    from splitbrain.harness.check.checking import check_path
 
-    question = Question(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
+    question = CheckRequest(as_, format, consistency, options=dict(options or {}), allow_code=allow_code)
     if isinstance(history, str | os.PathLike):
-        results = judge_path(Path(history), question)
+        results = check_path(Path(history), question)
     else:
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "history.jsonl"
             path.write_bytes(b"".join(msgspec.json.encode(op, enc_hook=str) + b"\n" for op in history))
-            results = judge_path(path, question)
+            results = check_path(path, question)
             results.path = "the history"
             results.error = results.error.replace(str(path), results.path)
     if results.error:
@@ -120,7 +120,7 @@ def check(
     return Judged(results, allow_unknown)
 
 
-def _ended(command: list[str]) -> tuple[int, str, str]:
+def _run_process(command: list[str]) -> tuple[int, str, str]:
     """Run the command and return its exit code, stdout and stderr. If the caller is interrupted, interrupt the run and let it heal."""
     pipe = subprocess.PIPE
     with subprocess.Popen(
@@ -132,7 +132,7 @@ def _ended(command: list[str]) -> tuple[int, str, str]:
             for _ in range(2):  # the second signal ends it at once
                 process.send_signal(signal.SIGINT)
                 with contextlib.suppress(subprocess.TimeoutExpired, KeyboardInterrupt):
-                    process.communicate(timeout=HEAL_S)
+                    process.communicate(timeout=HEAL_TIMEOUT_S)
                     break
             raise
     return process.returncode, out, err
@@ -144,5 +144,5 @@ def _end_with_caller() -> None:
         _libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
 
 
-def _text(value: Any) -> str:
+def _format_argument(value: Any) -> str:
     return os.fspath(value) if isinstance(value, str | os.PathLike) else json.dumps(value, default=str)

@@ -18,15 +18,15 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.busy import Deadline
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.errors import SetupError
 
-SAID = 600  # characters of compose's output in an error
-READY_S, LOOK_EVERY_S = 300.0, 0.25
+MAX_OUTPUT_CHARS = 600  # characters of compose's output in an error
+READY_TIMEOUT_S, POLL_INTERVAL_S = 300.0, 0.25
 STARTING = "is still starting"
 
 
-class Projects:
+class ComposeProjects:
     """The projects that were brought up, with their files."""
 
     def __init__(self) -> None:
@@ -46,7 +46,7 @@ class Projects:
         name = re.sub(r"[^-_a-z0-9]", "", f"{path.parent.name.lower()}-{secrets.token_hex(3)}").lstrip("-_")
         self._up[name] = path
         done = self._compose(name, "up", "--detach", "--build")
-        if problem := (done.stdout.strip()[-SAID:] or f"exit code {done.returncode}") if done.returncode else _await_project(name):
+        if problem := (done.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {done.returncode}") if done.returncode else _await_project(name):
             self._compose(name, "down", "--volumes", "--timeout", "1")
             del self._up[name]
             way_out = f"`{shlex.join([*_choose_program(), '--file', str(path), 'up'])}` shows its output"
@@ -60,7 +60,7 @@ class Projects:
             name = next(iter(self._up))
             done = self._compose(name, "down", "--volumes", "--timeout", "1")
             if done.returncode:
-                left[name] = done.stdout.strip()[-SAID:]
+                left[name] = done.stdout.strip()[-MAX_OUTPUT_CHARS:]
             del self._up[name]
         if left:
             message = "; ".join(f"the compose project {name} was not taken down: {output}" for name, output in left.items())
@@ -85,7 +85,7 @@ def _await_project(name: str) -> str:
     from splitbrain.harness.clusters.docker.engine import Engine
     from splitbrain.harness.clusters.docker.watch import read_last_line
 
-    wanted, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_S)
+    wanted, deadline = {"label": [f"com.docker.compose.project={name}"]}, Deadline(READY_TIMEOUT_S)
     with contextlib.closing(Engine()) as engine, engine.translate_errors(f"waiting for the compose project {name}"):
         while True:
             containers = [engine.api.inspect_container(each["Id"]) for each in engine.api.containers(all=True, filters=wanted)]
@@ -98,7 +98,7 @@ def _await_project(name: str) -> str:
                 late = "" if failed else f" after {deadline.limit_s:g} s"
                 last = read_last_line(engine, each)
                 return f"{each['Name'].lstrip('/')} {problem}{late}" + (f'; its last log line: "{last}"' if last else "")
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
 
 
 def _find_problem(state: Mapping[str, Any]) -> str:

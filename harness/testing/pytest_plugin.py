@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from splitbrain.harness.testing.calls import Judged
 
 MARKER = "splitbrain"
-TITLE, COMPARED = "Splitbrain's verdict", 60  # only a prefix of the verdict is compared, because pytest shortens a long repr in the middle
-JUDGED = "splitbrain_judged"  # attribute of a test's item; pytest 6 has no stash
+TITLE, COMPARED_CHARS = "Splitbrain's verdict", 60  # only a prefix of the verdict is compared, because pytest shortens a long repr in the middle
+VERDICTS_ATTRIBUTE = "splitbrain_judged"  # attribute of a test's item; pytest 6 has no stash
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -52,12 +52,12 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
         return
     report = outcome.get_result()
     if report.when == "call" and report.failed:
-        for judged in getattr(item, JUDGED, []):
+        for judged in getattr(item, VERDICTS_ATTRIBUTE, []):
             if not judged.valid:
-                _show(report, judged, str(call.excinfo.value) if call.excinfo else "")
+                _attach_verdict(report, judged, str(call.excinfo.value) if call.excinfo else "")
 
 
-def _show(report: pytest.TestReport, judged: Judged, failure_message: str) -> None:
+def _attach_verdict(report: pytest.TestReport, judged: Judged, failure_message: str) -> None:
     """Add a verdict below the traceback, which JUnit XML includes. If it caused the failure, also put it in the summary line."""
     longrepr: Any = report.longrepr
     if not hasattr(longrepr, "addsection"):  # --tb=native and other plugins' forms
@@ -65,7 +65,7 @@ def _show(report: pytest.TestReport, judged: Judged, failure_message: str) -> No
         return
     longrepr.addsection(TITLE, str(judged))
     verdict_repr = repr(judged)
-    if getattr(longrepr, "reprcrash", None) is not None and verdict_repr[:COMPARED] in failure_message:
+    if getattr(longrepr, "reprcrash", None) is not None and verdict_repr[:COMPARED_CHARS] in failure_message:
         longrepr.reprcrash.message = verdict_repr.strip("<>")
 
 
@@ -76,9 +76,9 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for report in terminalreporter.stats.get("failed", []):
         crash = getattr(report.longrepr, "reprcrash", None)
         if crash is not None and any(section[0] == TITLE for section in getattr(report.longrepr, "sections", ())):
-            from splitbrain.harness.report.github import annotation
+            from splitbrain.harness.report.github import format_annotation
 
-            terminalreporter.write_line(annotation("error", crash.message, report.location[0], crash.lineno))
+            terminalreporter.write_line(format_annotation("error", crash.message, report.location[0], crash.lineno))
 
 
 @pytest.fixture
@@ -88,16 +88,16 @@ def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
 
     given = request.config.getoption("--splitbrain-store")
     store = Path(given) if given else tmp_path_factory.getbasetemp() / "splitbrain"
-    judged: list[Judged] = vars(request.node).setdefault(JUDGED, [])
+    judged: list[Judged] = vars(request.node).setdefault(VERDICTS_ATTRIBUTE, [])
 
     folders = [request.path.parent, request.config.rootpath]
 
     def start(target: str | os.PathLike[str] = "", **settings: Any) -> Judged:
         __tracebackhide__ = True
         if settings.get("client"):
-            settings["client"] = _found(settings["client"], folders)
-        with _turn():
-            judged.append(run(_found(target, folders), **{"store": str(store), **settings}))
+            settings["client"] = _resolve_file(settings["client"], folders)
+        with _lock_machine():
+            judged.append(run(_resolve_file(target, folders), **{"store": str(store), **settings}))
         if "GITHUB_ACTIONS" in os.environ:
             from splitbrain.harness.report.github import add_to_summary
 
@@ -110,19 +110,19 @@ def splitbrain_run(request: pytest.FixtureRequest, tmp_path_factory: pytest.Temp
 @pytest.fixture(scope="session")
 def splitbrain_compose(pytestconfig: pytest.Config) -> Iterator[Callable[[str | os.PathLike[str]], str]]:
     """splitbrain_compose("compose.yaml") brings a project up and returns its name; it is taken down after the last test."""
-    from splitbrain.harness.testing.compose import Projects
+    from splitbrain.harness.testing.compose import ComposeProjects
 
-    projects = Projects()
+    projects = ComposeProjects()
 
     def bring_up(file: str | os.PathLike[str]) -> str:
         __tracebackhide__ = True
-        return projects.up(_found(file, [pytestconfig.rootpath]))
+        return projects.up(_resolve_file(file, [pytestconfig.rootpath]))
 
     yield bring_up
     projects.down()
 
 
-def _found(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:
+def _resolve_file(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:
     """Resolve FILE[:Class] against the current folder, then the given folders. Return any other name unchanged."""
     text = os.fspath(name)
     file, colon, cls = text.partition(":")
@@ -132,7 +132,7 @@ def _found(name: str | os.PathLike[str], folders: Sequence[Path]) -> str:
 
 
 @contextmanager
-def _turn() -> Iterator[None]:
+def _lock_machine() -> Iterator[None]:
     """Hold a lock that allows this user one run at a time on this machine, across pytest processes."""
     import fcntl
     import tempfile

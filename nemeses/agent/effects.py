@@ -15,41 +15,41 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from .clock.clocks import Clocks
 from .clock.machine import RealClock, real_clock_mechanism
-from .clock.offsets import offsets
-from .clock.trial import clock_mechanism
+from .clock.offsets import measure_offsets
+from .clock.preflight import clock_mechanism
 from .disks.disks import Disks
-from .errors import describe
-from .interference import interference
-from .limits.cpu import Cpu
-from .limits.fds import Fds
+from .errors import format_error
+from .interference import describe_interference
+from .limits.cpu import CpuLimit
+from .limits.fds import DescriptorLimit
 from .limits.limits import Limits
-from .limits.memory import Memory
+from .limits.memory import MemoryHeadroom
 from .limits.scheduling import Scheduling
-from .links.at_receiver import choose_at_receiver, own_connection
-from .links.cuts import Cuts, choose
+from .links.at_receiver import choose_at_receiver, own_ssh_connection
+from .links.cuts import Cuts, choose_blocking_mechanism
 from .links.dns import Dns
 from .links.dns import mechanism as dns_mechanism
 from .links.flaps import Flaps
 from .links.host_probes import HostProbes
 from .links.host_resets import HostResets
-from .links.other_harnesses import CUT, OtherHarnesses
-from .links.receiver_table import Connection
+from .links.other_harnesses import BLOCKED_TOPIC, OtherHarnesses
+from .links.receiver_table import SshConnection
 from .links.resets import Resets
 from .processes.pauses import Pauses, pause_mechanism
 from .quality.host_shapes import HostLinks, choose_host_links
-from .quality.host_trains import Trains
+from .quality.host_bursts import HostBursts
 from .quality.mechanisms import choose_shapes, reset_mechanism
 from .quality.shapes import Shapes
 from .undo.ledger import Ledger
 
 if TYPE_CHECKING:
-    from .links.cuts import Mechanism
+    from .links.cuts import BlockingMechanism
 
-DOWN = "down"  # the topic under which a harness announces the containers that it has killed or stopped
+DOWN_TOPIC = "down"  # the topic under which a harness announces the containers that it has killed or stopped
 Command = Callable[[dict[str, Any]], dict[str, Any]]
 
 
-class Holder(Protocol):
+class EffectManager(Protocol):
     """Manages all active effects of one kind."""
 
     @property
@@ -87,15 +87,15 @@ class Effects:
         self.shapes: Shapes | None = None
         self.flaps: Flaps | None = None
         self.host_probes = HostProbes()
-        self.protected_connections: list[Connection] = []  # on an ssh host: the harness's own connections, which no fault may affect
+        self.protected_connections: list[SshConnection] = []  # on an ssh host: the harness's own connections, which no fault may affect
         self.real_clock = RealClock(ledger)
         self.dns = Dns(ledger)
         self.disks = Disks(ledger, self.pauses)
-        cpu = Cpu(ledger)
-        self.limits = Limits(ledger, [cpu, Memory(ledger), Fds(ledger), Scheduling(ledger)])
+        cpu = CpuLimit(ledger)
+        self.limits = Limits(ledger, [cpu, MemoryHeadroom(ledger), DescriptorLimit(ledger), Scheduling(ledger)])
         self.pauses.exempt = cpu.throttle.exempt
         self._periodic_errors: dict[str, str] = {}  # fault id -> the first error in its periodic work
-        self.managers: list[Holder] = [self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
+        self.managers: list[EffectManager] = [self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
         self.commands: dict[str, Command] = {
             "cut": self._cut,
             "shape": self._shape,
@@ -107,15 +107,15 @@ class Effects:
             "limit": lambda ask: self.limits.limit(ask["token"], ask["limits"], ask["nodes"]),
             "renew": self._reapply,
             "down": self._announce_down,
-            "others": lambda ask: {"others": interference(ledger.claims, ask["nodes"])},
-            "offsets": lambda ask: offsets(ask["nodes"]),
+            "others": lambda ask: {"others": describe_interference(ledger.claims, ask["nodes"])},
+            "offsets": lambda ask: measure_offsets(ask["nodes"]),
             **self.disks.commands,
             "listen": lambda ask: self.host_probes.listen(ask["addresses"]),
             "speak": lambda ask: self.host_probes.send(ask["nonce"], ask["paths"]),
             "heard": self._collect_probes,
             "keep": self._protect_connections,
             "shape-proved": lambda ask: self.shapes.start_counting(ask["token"]) if isinstance(self.shapes, HostLinks) else {},
-            **Trains().commands,
+            **HostBursts().commands,
             **HostResets(self.protected_connections).commands,
             "set-clock": lambda ask: self.real_clock.bump(ask["token"], ask["clocks"]),
         }
@@ -125,11 +125,11 @@ class Effects:
         found: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
         found["command"] = {"name": "a shell, by the cluster", "works": True}
         if ask.get("links", True):
-            backend: Mechanism | None
+            backend: BlockingMechanism | None
             if ask.get("links") == "receiver":
                 backend, reason = choose_at_receiver(run, lease_s, self.ledger, ask.get("keep", ()))
             else:
-                backend, reason = choose(run, lease_s, self.ledger)
+                backend, reason = choose_blocking_mechanism(run, lease_s, self.ledger)
             if backend is not None:
                 self.cuts = Cuts(self.ledger, backend)
                 self.flaps = Flaps(self.cuts)
@@ -153,13 +153,13 @@ class Effects:
 
     def _announce_down(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Announce the containers that this run keeps down, and return those that other runs keep down (name -> run id)."""
-        self.ledger.claims.announce(DOWN, ask["names"])
-        return {"others": {name: run for run, names in self.ledger.claims.announced(DOWN).items() for name in names}}
+        self.ledger.claims.announce(DOWN_TOPIC, ask["names"])
+        return {"others": {name: run for run, names in self.ledger.claims.announced(DOWN_TOPIC).items() for name in names}}
 
     def _reset(self, ask: dict[str, Any]) -> dict[str, Any]:
         others = OtherHarnesses(self.ledger.claims)
         degraded = others.degraded | (self.shapes.degraded_pairs if self.shapes is not None else set())
-        return Resets(degraded, lambda pairs: others.runs_affecting(pairs, CUT)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
+        return Resets(degraded, lambda pairs: others.runs_affecting(pairs, BLOCKED_TOPIC)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
 
     def _open_shapes(self, run: str, lease_s: float, ask: dict[str, Any], found: dict[str, dict[str, Any]]) -> None:
         """Choose a mechanism for degrading links, and let the managers of blocked and degraded links see each other's state."""
@@ -167,7 +167,7 @@ class Effects:
         assert cuts is not None
         if ask.get("links") == "receiver":
             self.dns.own_host = True
-            self.protected_connections += [*ask.get("keep", ()), *([connection] if (connection := own_connection()) else [])]
+            self.protected_connections += [*ask.get("keep", ()), *([connection] if (connection := own_ssh_connection()) else [])]
             self.shapes, mechanisms = choose_host_links(run, lease_s, self.ledger, self.protected_connections)
         else:
             self.shapes, mechanisms = choose_shapes(run, lease_s, self.ledger, cuts.on_bridge, lambda: cuts.blocked_pairs)
@@ -203,15 +203,15 @@ class Effects:
             self._run_guarded(manager, partial(manager.reapply, ask["nodes"]))
         return {}
 
-    def _run_guarded(self, manager: Holder, action: Callable[[], None]) -> None:
+    def _run_guarded(self, manager: EffectManager, action: Callable[[], None]) -> None:
         """Run a manager's periodic work. An error affects neither the agent nor other managers; it is reported when the fault ends."""
         try:
             action()
         except Exception as error:
             for token in manager.fault_ids:
                 if token not in self._periodic_errors:
-                    print(f"{type(manager).__name__}: {describe(error)}", file=sys.stderr, flush=True)
-                self._periodic_errors.setdefault(token, describe(error))
+                    print(f"{type(manager).__name__}: {format_error(error)}", file=sys.stderr, flush=True)
+                self._periodic_errors.setdefault(token, format_error(error))
 
     @property
     def needs_sweep(self) -> bool:
@@ -251,7 +251,7 @@ class Effects:
                 try:
                     evidence = manager.undo(token)
                 except Exception as error:  # the other managers must still undo their part
-                    evidence = {"exercised": False, "in_place": False, "why": describe(error)}
+                    evidence = {"exercised": False, "in_place": False, "why": format_error(error)}
                 exercised, in_place = merged["exercised"] or evidence["exercised"], merged["in_place"] and evidence["in_place"]
                 merged.update(evidence, exercised=exercised, in_place=in_place)
         if merged.pop("void", False):  # a flapping link that never came up was merely blocked

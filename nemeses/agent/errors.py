@@ -13,7 +13,7 @@ class Refused(Exception):
     """The machine refused an operation. The message says which."""
 
 
-def describe(error: BaseException) -> str:
+def format_error(error: BaseException) -> str:
     """Return the error as one line. Anything but OSError and Refused is reported as a bug of the agent, with its location."""
     if isinstance(error, (OSError, Refused)):
         return str(error) or type(error).__name__

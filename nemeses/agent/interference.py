@@ -8,36 +8,36 @@ from __future__ import annotations
 
 from typing import Any
 
-from .limits.cgroups import group_of, tree
-from .links.other_harnesses import CUT, DEGRADED, OtherHarnesses
-from .network.nft import plain
-from .processes.process import members
+from .limits.cgroups import group_of, find_hierarchy
+from .links.other_harnesses import BLOCKED_TOPIC, DEGRADED_TOPIC, OtherHarnesses
+from .network.nft import normalize_address
+from .processes.process import node_processes
 from .undo.claims import Claims
 
-DOES = {"stop": "pauses", "clock": "changes the clock of", "turns": "slows", "cpu": "slows", "priority": "changes the priorities of"}
-LIMITS = "limits what it may use:"
+VERB_BY_KIND = {"stop": "pauses", "clock": "changes the clock of", "turns": "slows", "cpu": "slows", "priority": "changes the priorities of"}
+DEFAULT_VERB = "limits what it may use:"
 
 
-def interference(claims: Claims, places: dict[str, dict[str, Any]]) -> list[str]:
+def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> list[str]:
     """Return one sentence for each fault of another harness on one of these nodes."""
     sentences: dict[str, None] = {}
     links = OtherHarnesses(claims)
     for node, place in places.items():
-        processes = {f"{process.pid}:{process.started}": process.pid for process in members(place["pids"], place["netns"])}
+        processes = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
         for kind, where, runs in claims.foreign_claims():
-            if where in processes or any(_in_group(pid, where) for pid in list(processes.values())[:1]):
-                sentences.update(dict.fromkeys(f"another harness (run {run}) {DOES.get(kind, LIMITS)} {node}" for run in runs))
-        addresses = {plain(address) for _, address in place["addresses"]}
-        for topic, affected, verb in ((CUT, links.blocked, "cuts links of"), (DEGRADED, links.degraded, "degrades links of")):
+            if where in processes or any(_is_in_group(pid, where) for pid in list(processes.values())[:1]):
+                sentences.update(dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs))
+        addresses = {normalize_address(address) for _, address in place["addresses"]}
+        for topic, affected, verb in ((BLOCKED_TOPIC, links.blocked, "cuts links of"), (DEGRADED_TOPIC, links.degraded, "degrades links of")):
             pairs = {pair for pair in affected if addresses & set(pair)}
             sentences.update(dict.fromkeys(f"another harness (run {run}) {verb} {node}" for run in links.runs_affecting(pairs, topic)))
     return list(sentences)
 
 
-def _in_group(pid: int, where: str) -> bool:
+def _is_in_group(pid: int, where: str) -> bool:
     """Return True if the claim key `where` names the control group of this process."""
     controller, colon, rest = where.partition(":")
-    found = tree(controller) if colon and not controller.isdigit() else None
+    found = find_hierarchy(controller) if colon and not controller.isdigit() else None
     if found is None:
         return False
     try:

@@ -12,26 +12,26 @@ import signal
 
 from .clock import clocks, machine, vdso
 from .disks import volumes
-from .limits import cgroups, cpu_turns, former_marks, group_values, rlimits, scheduling
-from .links.blackhole import remove_leftovers
+from .limits import cgroups, duty_cycle, legacy_marks, group_values, rlimits, scheduling
+from .links.blackhole import remove_leftover_rules
 from .links.bridge_table import BridgeTable
 from .links.other_harnesses import OtherHarnesses
 from .links.receiver_table import InetTable
 from .network.nft import NftError
 from .processes import pauses
-from .processes.process import Process, halted, identify, namespace
-from .processes.values import where_of
+from .processes.process import Process, is_stopped_by_signal, identify_process, namespace
+from .processes.values import process_key
 from .quality.leftovers import heal_links
 from .undo.claims import Claims
 from .undo.shared_record import HOST
 
-CLAIMED = (clocks, cpu_turns, group_values, machine, pauses, rlimits, scheduling)  # importing these registers their kinds
+KIND_MODULES = (clocks, duty_cycle, group_values, machine, pauses, rlimits, scheduling)  # importing these registers their kinds
 
 
 def heal(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     """Remove a dead run's effects and volumes, if any. Return descriptions of (what was removed, what could not be)."""
     done, failures = undo_effects(run, pids)
-    removed, failed = volumes.drop(run)
+    removed, failed = volumes.remove_volumes(run)
     return done + removed, failures + failed
 
 
@@ -50,16 +50,16 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
     removed, failed = heal_links(run, pids)
     done += removed
     failures += failed
-    all_claims = [_claims(run, each) for each in ((place,) if place else ("", HOST))]
-    removed, failed = _rules(run, pids, place)
+    all_claims = [_open_claims(run, each) for each in ((place,) if place else ("", HOST))]
+    removed, failed = _remove_routing_rules(run, pids, place)
     done += removed
     failures += failed
     for claims in all_claims:
         restored, failed = claims.release_all()
         done += restored
         failures += failed
-    done += [message for process in map(identify, pids) if process is not None for message in _unclaimed(process, all_claims)]
-    for what, why in (*former_marks.leftovers(run), *cgroups.leftovers(run)):
+    done += [message for process in map(identify_process, pids) if process is not None for message in _undo_unclaimed(process, all_claims)]
+    for what, why in (*legacy_marks.restore_legacy_limits(run), *cgroups.remove_leftover_groups(run)):
         if why:
             failures.append(f"{what}: {why}")
         else:
@@ -67,35 +67,35 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
     return done, failures
 
 
-def _claims(run: str, place: str) -> Claims:
+def _open_claims(run: str, place: str) -> Claims:
     claims = Claims()
     claims.configure(run, 0.0, place)
     return claims
 
 
-def _rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]:
+def _remove_routing_rules(run: str, pids: list[int], place: str) -> tuple[list[str], list[str]]:
     """Remove the routing rules that block links where nft is unavailable, from our network namespace and those of the nodes."""
     done: list[str] = []
     failures: list[str] = []
-    blocked_by_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_claims(run, each)).blocked}
+    blocked_by_others = {pair for each in {place, "", HOST} for pair in OtherHarnesses(_open_claims(run, each)).blocked}
     namespaces = {namespace(pid, "net"): f"/proc/{pid}/ns/net" for pid in pids}
     for netns in ("", *(path for space, path in namespaces.items() if space not in ("", namespace(os.getpid(), "net")))):
         try:
-            done += [f"the rule against {source}" for source in remove_leftovers(netns, blocked_by_others)]
+            done += [f"the rule against {source}" for source in remove_leftover_rules(netns, blocked_by_others)]
         except OSError as error:
             failures.append(f"rules against other nodes in {netns or 'our network namespace'}: {error}")
     return done, failures
 
 
-def _unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
+def _undo_unclaimed(process: Process, all_claims: list[Claims]) -> list[str]:
     """Resume a process and unpatch its clock unless another run claims that state. This covers entries that the record has lost."""
     done = []
-    where = where_of(process)
-    if halted(process.pid) and not any(claims.other_claimants("stop", where) for claims in all_claims):
+    where = process_key(process)
+    if is_stopped_by_signal(process.pid) and not any(claims.other_claimants("stop", where) for claims in all_claims):
         with contextlib.suppress(ProcessLookupError):  # a process that has just exited also counts as halted
             os.kill(process.pid, signal.SIGCONT)
             done.append(f"process {process.pid} was stopped")
     with contextlib.suppress(OSError, vdso.Unpatchable):  # we may not read the process, or it has exited
-        if not any(claims.other_claimants("clock", where) for claims in all_claims) and vdso.remove(process.pid):
+        if not any(claims.other_claimants("clock", where) for claims in all_claims) and vdso.remove_patch(process.pid):
             done.append(f"the clock of process {process.pid} was wrong")
     return done

@@ -18,17 +18,17 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .busy import set_slowdown, stretch
-from .effects import DOWN, Effects
-from .errors import describe
+from .busy import set_slowdown, scale_timeout
+from .effects import DOWN_TOPIC, Effects
+from .errors import format_error
 from .leftovers import undo_effects
-from .links.at_receiver import own_connection
+from .links.at_receiver import own_ssh_connection
 from .undo.claims import Claims, LeaseLost
 from .undo.ledger import Ledger
 from .undo.watchdog import fork_agent, watch
 
-SILENCE_S, LEASE_S = 6.0, 8.0
-EACH_S, SWEEP_S = 1.0, 0.05
+MAX_SILENCE_S, LEASE_S = 6.0, 8.0
+TICK_INTERVAL_S, SWEEP_INTERVAL_S = 1.0, 0.05
 STDIN = 0
 
 
@@ -37,7 +37,7 @@ class Agent:
 
     def __init__(self, ledger: Ledger) -> None:
         self.ledger = ledger
-        self.silence_s = SILENCE_S
+        self.silence_s = MAX_SILENCE_S
         self.effects = Effects(ledger)
         self.commands: dict[str, Callable[[dict[str, Any]], dict[str, Any]]] = {
             **self.effects.commands,
@@ -56,14 +56,14 @@ class Agent:
             slowdown   the factor for timeouts on a busy machine
         """
         set_slowdown(float(ask.get("slowdown", 1.0)))
-        lease_s = float(ask.get("lease_s", stretch(LEASE_S)))
+        lease_s = float(ask.get("lease_s", scale_timeout(LEASE_S)))
         place = str(ask.get("record") or "")
         self.ledger.record("run", ask["run"], lease_s, place)
-        self.silence_s = float(ask.get("silence_s", stretch(SILENCE_S)))
+        self.silence_s = float(ask.get("silence_s", scale_timeout(MAX_SILENCE_S)))
         if ask.get("sweep"):  # the previous watchdog may have died too, leaving processes stopped
             undo_effects(ask["run"], [pid for pids in ask["sweep"].values() for pid in pids], place)
         mechanisms = self.effects.open(ask["run"], lease_s, ask)
-        return {"mechanisms": mechanisms, "pid": os.getpid(), "watchdog": os.getppid(), "ssh": own_connection()}
+        return {"mechanisms": mechanisms, "pid": os.getpid(), "watchdog": os.getppid(), "ssh": own_ssh_connection()}
 
     def heal(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Undo all faults. Return the evidence for each, and any effects that remain."""
@@ -79,7 +79,7 @@ class Agent:
         try:
             reply = json.dumps({"id": request["id"], "ok": self.commands[request["do"]](request)})
         except Exception as error:
-            reply = json.dumps({"id": request["id"], "error": describe(error)})
+            reply = json.dumps({"id": request["id"], "error": format_error(error)})
         os.write(1, reply.encode() + b"\n")
 
     def tick(self) -> None:
@@ -88,7 +88,7 @@ class Agent:
         try:
             self.ledger.claims.renew()
         except OSError as error:
-            print(f"the record of claims was not renewed: {describe(error)}", file=sys.stderr, flush=True)
+            print(f"the record of claims was not renewed: {format_error(error)}", file=sys.stderr, flush=True)
         self.effects.tick()
 
 
@@ -110,27 +110,27 @@ def serve(agent: Agent, life: int) -> str:
                 agent.answer(line)
                 if time.monotonic() >= next_tick:  # several commands in a row may take longer than a lease
                     agent.tick()
-                    next_tick = time.monotonic() + EACH_S
+                    next_tick = time.monotonic() + TICK_INTERVAL_S
             last_input = time.monotonic()
         now = time.monotonic()
         if now - last_input > agent.silence_s and not select.select([STDIN], [], [], 0)[0]:  # the agent itself may have been stalled
             return f"nothing was heard for {agent.silence_s:g} s"
         if now >= next_tick:
             agent.tick()
-            next_tick = time.monotonic() + EACH_S
+            next_tick = time.monotonic() + TICK_INTERVAL_S
         if now >= agent.effects.next_due:
             agent.effects.run_due()
         if agent.effects.needs_sweep and now >= next_sweep:
             agent.effects.sweep()
-            next_sweep = time.monotonic() + SWEEP_S
+            next_sweep = time.monotonic() + SWEEP_INTERVAL_S
 
 
-class _Ended(BaseException):
+class _Terminated(BaseException):
     """Raised on SIGTERM to make the agent undo its faults and exit."""
 
 
 def _terminate(*_: object) -> None:
-    raise _Ended
+    raise _Terminated
 
 
 def main(arguments: list[str]) -> int:
@@ -151,12 +151,12 @@ def main(arguments: list[str]) -> int:
     if arguments[:1] == ["down"]:
         claims = Claims()
         claims.configure(arguments[1], 0.0)
-        print(json.dumps(claims.announced(DOWN)))
+        print(json.dumps(claims.announced(DOWN_TOPIC)))
         return 0
     if arguments[:1] == ["inside"]:
-        from .disks.mount_namespace import enter
+        from .disks.mount_namespace import enter_mount_namespace
 
-        enter(int(arguments[1]))
+        enter_mount_namespace(int(arguments[1]))
     is_agent, pipe, other = fork_agent()
     if not is_agent:
         os.close(STDIN)
@@ -168,7 +168,7 @@ def main(arguments: list[str]) -> int:
     agent = Agent(ledger)
     try:
         why = serve(agent, other)
-    except _Ended:
+    except _Terminated:
         why = "it was told to end"
     except LeaseLost:
         why = "other harnesses took it for dead, and undid its faults"

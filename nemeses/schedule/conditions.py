@@ -19,30 +19,30 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.harness.called import Known, meant
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.op import FAIL, INFO, OK, Op
+from splitbrain.harness.core.aliases import Aliases, resolve_name
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
-EVERY_F = "ops"
+ANY_OPERATION = "ops"
 FACTS = ("ready", "primary-changed")
 _COUNT = re.compile(r"([\w-]+) (acknowledged|failed|unknown) (>=?) (\d{1,9})(?: since (.+))?")
 _LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends)")
 _READY = re.compile(r"node ready (\S+)")
-WAY_OUT = (
+CONDITION_HINT = (
     'write "primary-changed", "NAME begins", "NAME heals", "NAME ends" (of a line with name = "NAME"), "line 2 ends", "heal", '
     '"node ready n2", "writes acknowledged > 100", "writes acknowledged > 20 since NAME begins"'
 )
 
 
-class Moment(NamedTuple):
+class ScheduleEvent(NamedTuple):
     """An event. `what` is "begins", "heals" or "ends" (`of` is the line's index), "ready" (`of` is a node), "primary-changed" or "heal"."""
 
     what: str
     of: int | str = ""
 
 
-class Count(NamedTuple):
+class CountCondition(NamedTuple):
     """The condition that at least `least` client operations have completed with `outcome`, counted from the event `since`.
 
     `f` is the operation's name as written, possibly in the plural ("writes").
@@ -51,63 +51,63 @@ class Count(NamedTuple):
     f: str
     outcome: str
     least: int
-    since: Moment | None = None
+    since: ScheduleEvent | None = None
 
     def matches(self, op: Op) -> bool:
         """Return True if this completion counts."""
-        return op.type == self.outcome and (self.f == EVERY_F or self.f in (op.f, op.f + "s"))
+        return op.type == self.outcome and (self.f == ANY_OPERATION or self.f in (op.f, op.f + "s"))
 
 
 class Condition(NamedTuple):
     """A condition's text and its parsed form (`means`)."""
 
     text: str
-    means: Moment | Count
+    means: ScheduleEvent | CountCondition
 
 
-def condition(text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Known] = ()) -> Condition:
+def parse_condition(text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Aliases] = ()) -> Condition:
     """Parse a condition, or raise a UsageError that lists the valid forms.
 
     `lines` maps line names to indexes, and `total` is the number of lines. `nodes` is empty if they are not known yet, and `known` holds
     the user's own names for them.
     """
     normalized = " ".join(text.split())
-    if (found := _READY.search(normalized)) and len(named := meant(found[1], known)) == 1:
+    if (found := _READY.search(normalized)) and len(named := resolve_name(found[1], known)) == 1:
         normalized = f"{normalized[: found.start(1)]}{named[0].key}{normalized[found.end(1) :]}"
     if found := _COUNT.fullmatch(normalized):
         f, outcome, relation, number, since = found.groups()
-        base = _moment(since, where, lines, total, nodes) if since else None
-        return Condition(normalized, Count(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
-    return Condition(normalized, _moment(normalized, where, lines, total, nodes))
+        base = _parse_event(since, where, lines, total, nodes) if since else None
+        return Condition(normalized, CountCondition(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
+    return Condition(normalized, _parse_event(normalized, where, lines, total, nodes))
 
 
-def _moment(normalized: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str]) -> Moment:
+def _parse_event(normalized: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str]) -> ScheduleEvent:
     if normalized in ("primary-changed", "primary changed"):
-        return Moment("primary-changed")
+        return ScheduleEvent("primary-changed")
     if normalized == "heal":
-        return Moment("heal")
+        return ScheduleEvent("heal")
     if found := _READY.fullmatch(normalized):
         if nodes and found[1] not in nodes:
             raise UsageError(f"{where}: {found[1]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")
-        return Moment("ready", found[1])
+        return ScheduleEvent("ready", found[1])
     if found := _LINE.fullmatch(normalized):
         number, name, what = found.groups()
         if number is not None and 1 <= int(number) <= total:
-            return Moment(what, int(number) - 1)
+            return ScheduleEvent(what, int(number) - 1)
         if name in lines:
-            return Moment(what, lines[name])
+            return ScheduleEvent(what, lines[name])
         available = ", ".join([*lines, f"line 1 to line {total}"])
         raise UsageError(
             f"{where}: no line is called {name or f'line {number}'!r}", way_out=f'lines have name = "..."; there are: {available}'
         )
-    raise UsageError(f"{where}: {normalized!r} is no condition", way_out=WAY_OUT)
+    raise UsageError(f"{where}: {normalized!r} is no condition", way_out=CONDITION_HINT)
 
 
-def facts_of(conditions: Sequence[Condition]) -> set[Moment]:
+def required_facts(conditions: Sequence[Condition]) -> set[ScheduleEvent]:
     """Return the facts that a run must poll for these conditions."""
     found = set()
     for each in conditions:
-        base = each.means.since if isinstance(each.means, Count) else each.means
+        base = each.means.since if isinstance(each.means, CountCondition) else each.means
         if base is not None and base.what in FACTS:
             found.add(base)
     return found

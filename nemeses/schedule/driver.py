@@ -12,26 +12,26 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.called import Known
-from splitbrain.harness.clients.names import EFFECT as CLIENTS
-from splitbrain.harness.conditions import FaultCondition
-from splitbrain.harness.fault import Fault, View
-from splitbrain.harness.op import INVOKE, Op
-from splitbrain.harness.plane import FaultPlane, Mechanism
-from splitbrain.harness.registry import find, names
-from splitbrain.nemeses.schedule.conditions import facts_of
-from splitbrain.nemeses.schedule.draws import Pick, alternatives
-from splitbrain.nemeses.schedule.expand import expand, take_turns
-from splitbrain.nemeses.schedule.generator import schedule_generator, thread_of
-from splitbrain.nemeses.schedule.line import Frame, Line
-from splitbrain.nemeses.schedule.lines import SHIPPED, read_lines, read_schedule, schedule_path
-from splitbrain.nemeses.schedule.opening import least_time_limit
-from splitbrain.nemeses.schedule.record import recorded
-from splitbrain.nemeses.schedule.targets import simplest
+from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
+from splitbrain.harness.core.protocols.conditions import FaultCondition
+from splitbrain.harness.core.protocols.fault import Fault, View
+from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.nemeses.schedule.conditions import required_facts
+from splitbrain.nemeses.schedule.random_values import OneOf, alternatives
+from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
+from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
+from splitbrain.nemeses.schedule.line import ScheduleContext, Line
+from splitbrain.nemeses.schedule.schedule_file import SHIPPED_FOLDER, read_lines, read_schedule, schedule_path
+from splitbrain.nemeses.schedule.opening import min_time_limit
+from splitbrain.nemeses.schedule.record import record_schedule
+from splitbrain.nemeses.schedule.node_selectors import simplify_selector
 from splitbrain.nemeses.schedule.worker import NemesisWorker
-from splitbrain.nemeses.shared.client_sides import names_clients
+from splitbrain.nemeses.schedule.client_sides import may_block_clients
 
-MIXES = ("default", "all")  # values of --nemesis that mean the default mix
+DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the default mix
 
 
 class ScheduleDriver:
@@ -59,35 +59,35 @@ class ScheduleDriver:
         nodes: Sequence[str],
         lines: Sequence[Mapping[str, Any]] = (),
         mechanisms: Mapping[str, Mechanism] | None = None,
-        known: Sequence[Known] = (),
+        known: Sequence[Aliases] = (),
         own: Sequence[str] = (),
         members: int = 0,
         elections: bool = False,
     ) -> None:
         self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
-        mixed = any(name in MIXES for name in nemesis)
-        nemesis = [name for name in nemesis if name not in MIXES]
-        instances = {name: find("faults", name)() for name in dict.fromkeys([*names("faults"), *(own if schedule else ()), *nemesis])}
+        mixed = any(name in DEFAULT_MIX_NAMES for name in nemesis)
+        nemesis = [name for name in nemesis if name not in DEFAULT_MIX_NAMES]
+        instances = {name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *(own if schedule else ()), *nemesis])}
         self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
         kinds = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
-        availability = {name: _possible((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
+        availability = {name: _availability((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
         impossible = frozenset(name for name, found in availability.items() if mechanisms is not None and not found["possible"])
-        frame = Frame(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
+        frame = ScheduleContext(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
         self.lines: list[Line] = []
         if schedule:
             self.lines = read_schedule(schedule_path(schedule), frame)
         elif lines:
             self.lines = read_lines(lines, "", frame)
         if mixed and not schedule:
-            self.lines = read_schedule(SHIPPED / "default.toml", frame)
+            self.lines = read_schedule(SHIPPED_FOLDER / "default.toml", frame)
         if kinds and not schedule:
             opens_with = [kind for kind in kinds if kind not in impossible] if elections and not self.lines else []
-            generated = expand(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
-            generated = take_turns(generated, self.faults, time_limit_s) if (members or len(nodes)) == 1 else generated
-            self.lines += [_with_a_target(line, members or len(nodes)) for line in generated]
-        self.lines = [_with_a_target(line, members or len(nodes)) if line.loose and mixed else line for line in self.lines]
-        too_short = not schedule and not lines and time_limit_s < least_time_limit(failover_s)
-        self.failover_hint = f"--time-limit {math.ceil(least_time_limit(failover_s))} leaves time for one" if too_short else ""
+            generated = generate_schedule(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)
+            generated = serialize_faults(generated, self.faults, time_limit_s) if (members or len(nodes)) == 1 else generated
+            self.lines += [_ensure_selection(line, members or len(nodes)) for line in generated]
+        self.lines = [_ensure_selection(line, members or len(nodes)) if line.loose and mixed else line for line in self.lines]
+        too_short = not schedule and not lines and time_limit_s < min_time_limit(failover_s)
+        self.failover_hint = f"--time-limit {math.ceil(min_time_limit(failover_s))} leaves time for one" if too_short else ""
         explicit = [line.fault for line in self.lines if not line.loose]
         self.asked: list[str] = list(dict.fromkeys([*kinds, *explicit, *(line.fault for line in self.lines)]))
         self.loose = set(self.asked) - {*kinds, *explicit}
@@ -100,13 +100,13 @@ class ScheduleDriver:
     @property
     def cuts_clients(self) -> bool:
         """Whether a fault may block the run's clients. If so, they must connect through the relay from the start."""
-        return any(self.faults[line.fault].effect == CLIENTS or names_clients(line.params) for line in self.lines)
+        return any(self.faults[line.fault].effect == CLIENTS or may_block_clients(line.params) for line in self.lines)
 
     @property
     def commands(self) -> list[dict[str, Any]]:
         """The lines that run an operator's command: {"line" (from 1), "name", "target", and the command's parameters}."""
         return [
-            {"line": number + 1, "name": line.name, "target": "|".join(map(_spelled, alternatives(line.target))), **line.params}
+            {"line": number + 1, "name": line.name, "target": "|".join(map(_format_selector, alternatives(line.target))), **line.params}
             for number, line in enumerate(self.lines)
             if self.faults[line.fault].effect == "command"
         ]
@@ -119,7 +119,7 @@ class ScheduleDriver:
         found = []
         for line in self.lines:
             fault, injection = self.faults[line.fault], line.injection(0)
-            target = simplest(injection.target, len(self.nodes))
+            target = simplify_selector(injection.target, len(self.nodes))
             if target is not None and (len(self.nodes) > 1 or fault.effect != "links"):
                 params = {key: value for key, value in injection.params.items() if value != fault.params[key]}
                 found.append({"fault": line.fault, "target": target, **params, "instant": getattr(fault, "instant", False)})
@@ -127,7 +127,7 @@ class ScheduleDriver:
 
     def possible(self, mechanisms: Mapping[str, Mechanism]) -> dict[str, dict[str, Any]]:
         """Return, for each fault, whether this cluster can inject it and if not, why. "drawn" marks faults that only a mix chose."""
-        return {kind: _possible(mechanisms.get(self.faults[kind].effect), kind in self.loose) for kind in self.asked}
+        return {kind: _availability(mechanisms.get(self.faults[kind].effect), kind in self.loose) for kind in self.asked}
 
     @property
     def provokes(self) -> dict[str, list[FaultCondition]]:
@@ -137,11 +137,11 @@ class ScheduleDriver:
     def facts(self) -> set[tuple[str, Any]]:
         """Return the facts that the run must poll and pass to the generator: ("ready", node) or ("primary-changed", "")."""
         conditions = [each for line in self.lines for each in (*line.when, *line.until)]
-        return {(fact.what, fact.of) for fact in facts_of(conditions)}
+        return {(fact.what, fact.of) for fact in required_facts(conditions)}
 
     def threads(self) -> list[str]:
         """Return the names of the nemesis threads, one for each line."""
-        return [thread_of(number) for number in range(len(self.lines))]
+        return [thread_name(number) for number in range(len(self.lines))]
 
     def workers(self, plane: FaultPlane, view: View) -> dict[str, NemesisWorker]:
         """Return a worker for each thread."""
@@ -156,7 +156,7 @@ class ScheduleDriver:
 
     def recorded(self, ops: Iterable[Op], start_ns: int) -> str:
         """Return the text of schedule.toml: the faults that really happened."""
-        return recorded(ops, start_ns, self.faults)
+        return record_schedule(ops, start_ns, self.faults)
 
     def idle(self, ops: Iterable[Op]) -> list[dict[str, Any]]:
         """Return {"line" (from 1), "fault", "says": the reason} for each line that never began, except those of a mix."""
@@ -179,17 +179,17 @@ class ScheduleDriver:
         return f"{what} was due{at}, after the time limit of {self.time_limit_s:g} s"
 
 
-def _with_a_target(line: Line, nodes: int) -> Line:
+def _ensure_selection(line: Line, nodes: int) -> Line:
     """Replace a generated line's selector by "one" if it would select nothing, such as a minority of two nodes."""
-    targets = tuple("one" if nodes and simplest(each, nodes) is None else each for each in alternatives(line.target))
-    return msgspec.structs.replace(line, target=Pick(targets) if isinstance(line.target, Pick) else targets[0])
+    targets = tuple("one" if nodes and simplify_selector(each, nodes) is None else each for each in alternatives(line.target))
+    return msgspec.structs.replace(line, target=OneOf(targets) if isinstance(line.target, OneOf) else targets[0])
 
 
-def _spelled(target: Any) -> str:
+def _format_selector(target: Any) -> str:
     return ", ".join(map(str, target)) if isinstance(target, list) else str(target)
 
 
-def _possible(mechanism: Mechanism | None, generated: bool = False) -> dict[str, Any]:
+def _availability(mechanism: Mechanism | None, generated: bool = False) -> dict[str, Any]:
     loose = {"drawn": True} if generated else {}
     if mechanism is None:
         return {"possible": False, "why": "this cluster has no way to make it", **loose}

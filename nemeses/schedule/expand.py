@@ -17,21 +17,21 @@ from random import Random
 
 import msgspec
 
-from splitbrain.harness.fault import Fault
+from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule.line import Line
-from splitbrain.nemeses.schedule.opening import TARGET, choose_opening, least_time_limit, opening_length
-from splitbrain.nemeses.schedule.parameters import parameters
+from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
+from splitbrain.nemeses.schedule.parameters import parse_parameters
 
-FIRST_S = 3.0  # the first fault starts by then, or by a quarter of the time limit if that is less
+FIRST_START_S = 3.0  # the first fault starts by then, or by a quarter of the time limit if that is less
 OPENING_AT_S = 0.5
-SHORTEST_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
-ENDS_PROCESS = ("process", "disk:power", "disk:damage", "version")  # effects that end the node's process
-LENGTH_T = (0.3, 4.0)  # range of durations, in multiples of the failover time
-TURN_PART = 0.6  # on a single node, a fault lasts this fraction of its slot; the node recovers in the rest
-AT_LEAST = 2  # of each fault, if time allows
+MIN_DURATION_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
+PROCESS_ENDING_EFFECTS = ("process", "disk:power", "disk:damage", "version")  # effects that end the node's process
+DURATION_FACTORS = (0.3, 4.0)  # range of durations, in multiples of the failover time
+ACTIVE_FRACTION = 0.6  # on a single node, a fault lasts this fraction of its slot; the node recovers in the rest
+MIN_OCCURRENCES = 2  # of each fault, if time allows
 
 
-def expand(
+def generate_schedule(
     kinds: Sequence[str],
     faults: Mapping[str, Fault],
     interval_s: float,
@@ -43,21 +43,21 @@ def expand(
 ) -> list[Line]:
     """Return the generated lines in order of time. The result is deterministic. `opens_with` lists faults that may open the schedule."""
     opening = choose_opening(faults[kind] for kind in opens_with)
-    if opening is not None and time_limit_s >= least_time_limit(failover_s):
+    if opening is not None and time_limit_s >= min_time_limit(failover_s):
         duration = opening_length(failover_s)
-        first = Line(opening.name, (OPENING_AT_S,), TARGET, parameters(opening, {}, "drawn", failover_s), duration)
+        first = Line(opening.name, (OPENING_AT_S,), OPENING_SELECTOR, parse_parameters(opening, {}, "drawn", failover_s), duration)
         end = OPENING_AT_S + duration
-        rest = expand(kinds, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
+        rest = generate_schedule(kinds, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
         return [first, *(msgspec.structs.replace(line, at=(round(end + line.at[0], 3),)) for line in rest)]
     wanted = list(dict.fromkeys(kinds))
     order = Random(seed).sample(range(len(wanted)), len(wanted))
     lines = []
     for kind, position in zip(wanted, order, strict=True):
-        lines += _of_kind(faults[kind], position / len(wanted), interval_s, seed, failover_s, time_limit_s, nodes)
+        lines += _lines_for_fault(faults[kind], position / len(wanted), interval_s, seed, failover_s, time_limit_s, nodes)
     return sorted(lines, key=lambda line: (line.at, line.fault))
 
 
-def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s: float) -> list[Line]:
+def serialize_faults(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s: float) -> list[Line]:
     """Rearrange generated lines for a single node so that they do not overlap: a node that is down cannot be paused or partitioned.
 
     Faults marked `long` are meant to overlap others, and stay as they are.
@@ -70,37 +70,37 @@ def take_turns(lines: Sequence[Line], faults: Mapping[str, Fault], time_limit_s:
     order = []
     for number, line in enumerate(others):  # in rounds; within each, the faults that end the process come last
         occurrences[line.fault] += 1
-        order.append((occurrences[line.fault], faults[line.fault].effect in ENDS_PROCESS, number))
+        order.append((occurrences[line.fault], faults[line.fault].effect in PROCESS_ENDING_EFFECTS, number))
     first = others[0].at[0]
     turn_s = (time_limit_s - first) / len(others)
     moved = []
     for position, (*_, number) in enumerate(sorted(order)):
         line = others[number]
-        duration = round(min(line.lasts, TURN_PART * turn_s), 3) if isinstance(line.lasts, float) else line.lasts
+        duration = round(min(line.lasts, ACTIVE_FRACTION * turn_s), 3) if isinstance(line.lasts, float) else line.lasts
         moved.append(msgspec.structs.replace(line, at=(round(first + position * turn_s, 3),), lasts=duration))
     return sorted([*lasting, *moved], key=lambda line: (line.at, line.fault))
 
 
-def _of_kind(
+def _lines_for_fault(
     fault: Fault, offset: float, interval_s: float, seed: int, failover_s: float, limit_s: float, nodes: Sequence[str]
 ) -> list[Line]:
     """Return the lines of one fault. They are shifted by `offset` times their spacing, to stagger different faults."""
     rng = Random(f"{seed} {fault.name}")
-    first_s = min(FIRST_S, limit_s / 4)
-    spacing = min(interval_s, (limit_s - first_s) / (AT_LEAST + offset))
+    first_s = min(FIRST_START_S, limit_s / 4)
+    spacing = min(interval_s, (limit_s - first_s) / (MIN_OCCURRENCES + offset))
     at = rng.uniform(0.1, 1.0) * first_s + offset * spacing
     lines = []
-    while at < limit_s - min(SHORTEST_S, limit_s / 4):
+    while at < limit_s - min(MIN_DURATION_S, limit_s / 4):
         target, given = fault.draw(rng, nodes, failover_s)
         # A fault must not overlap itself, so leave a gap before its next start.
         max_duration = min(0.75 * spacing, limit_s - at)
-        length = max(SHORTEST_S, rng.uniform(0.5, 1.0) * max_duration) if getattr(fault, "long", False) else _length(rng, failover_s)
+        length = max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration) if getattr(fault, "long", False) else _sample_duration(rng, failover_s)
         duration = None if getattr(fault, "instant", False) else round(min(max_duration, length), 3)
-        lines.append(Line(fault.name, (round(at, 3),), target, parameters(fault, given, "drawn", failover_s), duration))
+        lines.append(Line(fault.name, (round(at, 3),), target, parse_parameters(fault, given, "drawn", failover_s), duration))
         at += spacing * rng.uniform(0.8, 1.2)
     return lines
 
 
-def _length(rng: Random, failover_s: float) -> float:
-    low, high = (max(SHORTEST_S, factor * failover_s) for factor in LENGTH_T)
+def _sample_duration(rng: Random, failover_s: float) -> float:
+    low, high = (max(MIN_DURATION_S, factor * failover_s) for factor in DURATION_FACTORS)
     return math.exp(rng.uniform(math.log(low), math.log(high)))

@@ -15,21 +15,21 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.generators.core import PENDING, Answer, Context, Generator
-from splitbrain.harness.op import FACT, FAIL, INVOKE, NEMESIS, Op
-from splitbrain.nemeses.schedule.conditions import Condition, Count, Moment
+from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator
+from splitbrain.harness.core.op import FACT, FAIL, INVOKE, NEMESIS, Op
+from splitbrain.nemeses.schedule.conditions import Condition, CountCondition, ScheduleEvent
 from splitbrain.nemeses.schedule.line import Line
 
 WAITING, INJECTING, HOLDING, HEALING = range(4)
 NEVER = 1 << 62  # the due time of a line that waits for a condition
 
 
-def thread_of(number: int) -> str:
+def thread_name(number: int) -> str:
     """Return the name of the thread (and process) for the line with this index."""
     return f"{NEMESIS}:{number}"
 
 
-class _State(NamedTuple):
+class _LineState(NamedTuple):
     """The state of one line.
 
     due     when its next operation is due; NEVER while it waits for a condition
@@ -53,7 +53,7 @@ class ScheduleGenerator(Generator):
 
     __slots__ = ("answer", "changing", "counting", "end", "head", "instant", "lines", "start", "states")
 
-    def __init__(self, lines: Sequence[Line], instant: frozenset[str], start: int, end: int, states: tuple[_State | None, ...]) -> None:
+    def __init__(self, lines: Sequence[Line], instant: frozenset[str], start: int, end: int, states: tuple[_LineState | None, ...]) -> None:
         self.lines, self.instant, self.start, self.end, self.states = lines, instant, start, end, states
         due_times = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
         self.head = min(due_times, default=None)  # (due time, line index) of the next operation
@@ -70,7 +70,7 @@ class ScheduleGenerator(Generator):
         time = max(due, ctx.time)
         if time >= self.end:  # the final heal ends any faults that are still active
             return (PENDING, self) if ctx.time < self.end and self._may_change() else (None, None)
-        if thread_of(number) not in ctx.free:  # the final heal may be using the thread
+        if thread_name(number) not in ctx.free:  # the final heal may be using the thread
             return PENDING, self
         self.answer = self._next_op(number, time)
         return self.answer
@@ -87,17 +87,17 @@ class ScheduleGenerator(Generator):
         state, line = self.states[number], self.lines[number]
         assert state is not None
         if state.mode == HOLDING:
-            op = Op(-1, time, thread_of(number), INVOKE, "heal", {"of": state.of})
+            op = Op(-1, time, thread_name(number), INVOKE, "heal", {"of": state.of})
             return op, self._with_state(number, state._replace(mode=HEALING, seen=-1))
         injection = line.injection(state.turn)
         value = {"line": number, "target": injection.target, "params": dict(injection.params), **({"name": line.name} if line.name else {})}
-        return Op(-1, time, thread_of(number), INVOKE, line.fault, value), self._with_state(number, state._replace(mode=INJECTING, seen=-1))
+        return Op(-1, time, thread_name(number), INVOKE, line.fault, value), self._with_state(number, state._replace(mode=INJECTING, seen=-1))
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if isinstance(event.process, int):
             return self._on_client_completion(event) if self.counting and event.type != INVOKE else self
         if event.process == FACT:
-            return self._on_events([Moment(event.f, event.value or "")], event.time)
+            return self._on_events([ScheduleEvent(event.f, event.value or "")], event.time)
         if not event.process.startswith(NEMESIS + ":"):
             return self
         number = int(event.process.partition(":")[2])
@@ -108,36 +108,36 @@ class ScheduleGenerator(Generator):
         moved = self._on_completion(number, state, event)
         return moved._on_events(self._events_of(number, state, event), event.time)
 
-    def _on_invoke(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
+    def _on_invoke(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
         if state.mode == HEALING:
-            return self._on_events([Moment("heals", number), Moment("heal")], event.time)
+            return self._on_events([ScheduleEvent("heals", number), ScheduleEvent("heal")], event.time)
         if state.mode != INJECTING:
             return self
         line = self.lines[number]
         lasts = line.injection(state.turn).lasts
         due = self.end if lasts is None else event.time + round(lasts * 1e9)
-        return self._with_state(number, state._replace(of=event.index, due=due, seen=_counted_from(line.until)))
+        return self._with_state(number, state._replace(of=event.index, due=due, seen=_initial_count(line.until)))
 
-    def _on_completion(self, number: int, state: _State, event: Op) -> ScheduleGenerator:
+    def _on_completion(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[number]
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
             return self._with_state(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
         turn = state.turn + 1
         if line.when:
-            return self._with_state(number, _State(NEVER, turn=turn) if not line.times or turn < line.times else None)
-        following = _State(self.start + round(line.at[turn] * 1e9), WAITING, turn) if turn < len(line.at) else None
+            return self._with_state(number, _LineState(NEVER, turn=turn) if not line.times or turn < line.times else None)
+        following = _LineState(self.start + round(line.at[turn] * 1e9), WAITING, turn) if turn < len(line.at) else None
         return self._with_state(number, following)
 
-    def _events_of(self, number: int, state: _State, event: Op) -> list[Moment]:
+    def _events_of(self, number: int, state: _LineState, event: Op) -> list[ScheduleEvent]:
         """Return the events that the completion of a line's operation triggers."""
         if state.mode == HEALING:
-            return [Moment("ends", number)]
+            return [ScheduleEvent("ends", number)]
         if state.mode != INJECTING or event.type == FAIL:
             return []
-        return [Moment("begins", number), *([Moment("ends", number)] if self.lines[number].fault in self.instant else [])]
+        return [ScheduleEvent("begins", number), *([ScheduleEvent("ends", number)] if self.lines[number].fault in self.instant else [])]
 
-    def _on_events(self, events: Collection[Moment], time: int) -> ScheduleGenerator:
+    def _on_events(self, events: Collection[ScheduleEvent], time: int) -> ScheduleGenerator:
         """Advance the lines that wait for one of these events."""
         generator = self
         for number, state in enumerate(self.states):
@@ -149,7 +149,7 @@ class ScheduleGenerator(Generator):
             asked = () if ignores_events else line.when if waits else line.until
             if any(each.means in events for each in asked):
                 generator = generator._start_line(number, state, time) if waits else generator._end_line(number, state, time)
-            elif any(isinstance(each.means, Count) and each.means.since in events for each in asked):
+            elif any(isinstance(each.means, CountCondition) and each.means.since in events for each in asked):
                 generator = generator._with_state(number, state._replace(seen=0))
         return generator
 
@@ -160,7 +160,7 @@ class ScheduleGenerator(Generator):
             line, state = self.lines[number], self.states[number]
             assert state is not None
             waits = state.mode == WAITING
-            counts = [each.means for each in (line.when if waits else line.until) if isinstance(each.means, Count)]
+            counts = [each.means for each in (line.when if waits else line.until) if isinstance(each.means, CountCondition)]
             is_repeat = waits and state.turn > 0  # a count from the start of the fault phase comes true only once
             counts = [count for count in counts if count.matches(event) and not (is_repeat and count.since is None)]
             if not counts:
@@ -174,7 +174,7 @@ class ScheduleGenerator(Generator):
                 generator = generator._end_line(number, state, event.time)
         return generator
 
-    def _start_line(self, number: int, state: _State, time: int) -> ScheduleGenerator:
+    def _start_line(self, number: int, state: _LineState, time: int) -> ScheduleGenerator:
         """Schedule a line whose `when` came true. It begins after its `after` delay, if that is within its window."""
         line = self.lines[number]
         due = time + round(line.injection(state.turn).after * 1e9)
@@ -185,13 +185,13 @@ class ScheduleGenerator(Generator):
             due = NEVER
         return self._with_state(number, state._replace(due=due if due <= last else NEVER, seen=-1))
 
-    def _end_line(self, number: int, state: _State, time: int) -> ScheduleGenerator:
+    def _end_line(self, number: int, state: _LineState, time: int) -> ScheduleGenerator:
         """End the fault of a line whose `until` came true."""
         if state.mode == INJECTING:
             return self._with_state(number, state._replace(ended=True, seen=-1))
         return self._with_state(number, state._replace(due=min(state.due, time), seen=-1))
 
-    def _with_count(self, number: int, state: _State) -> ScheduleGenerator:
+    def _with_count(self, number: int, state: _LineState) -> ScheduleGenerator:
         """Return a copy with one line's count updated. That makes nothing due, so the constructor's work is skipped."""
         updated: ScheduleGenerator = object.__new__(ScheduleGenerator)
         updated.lines, updated.instant, updated.start, updated.end = self.lines, self.instant, self.start, self.end
@@ -199,7 +199,7 @@ class ScheduleGenerator(Generator):
         updated.head, updated.counting, updated.changing, updated.answer = self.head, self.counting, self.changing, None
         return updated
 
-    def _with_state(self, number: int, state: _State | None) -> ScheduleGenerator:
+    def _with_state(self, number: int, state: _LineState | None) -> ScheduleGenerator:
         states = (*self.states[:number], state, *self.states[number + 1 :])
         return ScheduleGenerator(self.lines, self.instant, self.start, self.end, states)
 
@@ -209,15 +209,15 @@ def schedule_generator(lines: Sequence[Line], instant: frozenset[str], start_ns:
 
     `instant` names the faults that need no heal.
     """
-    return ScheduleGenerator(tuple(lines), instant, start_ns, end_ns, tuple(_first(line, start_ns) for line in lines))
+    return ScheduleGenerator(tuple(lines), instant, start_ns, end_ns, tuple(_initial_state(line, start_ns) for line in lines))
 
 
-def _first(line: Line, start_ns: int) -> _State | None:
+def _initial_state(line: Line, start_ns: int) -> _LineState | None:
     if line.when:
-        return _State(NEVER, seen=_counted_from(line.when))
-    return _State(start_ns + round(line.at[0] * 1e9)) if line.at else None
+        return _LineState(NEVER, seen=_initial_count(line.when))
+    return _LineState(start_ns + round(line.at[0] * 1e9)) if line.at else None
 
 
-def _counted_from(conditions: Sequence[Condition]) -> int:
+def _initial_count(conditions: Sequence[Condition]) -> int:
     """Return a line's initial count: 0 if one of the conditions counts from the start, otherwise -1 (not counting yet)."""
-    return 0 if any(isinstance(each.means, Count) and each.means.since is None for each in conditions) else -1
+    return 0 if any(isinstance(each.means, CountCondition) and each.means.since is None for each in conditions) else -1

@@ -16,18 +16,18 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.called import Known
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import Fault
-from splitbrain.nemeses.schedule import targets
-from splitbrain.nemeses.schedule.conditions import Condition, condition
-from splitbrain.nemeses.schedule.draws import Pick, Span, alternatives, drawn, pick, time_or_span
-from splitbrain.nemeses.schedule.parameters import check_whom, named_in, parameters
-from splitbrain.nemeses.schedule.times import is_time, seconds
+from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.nemeses.schedule import node_selectors
+from splitbrain.nemeses.schedule.conditions import Condition, parse_condition
+from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, sample_value, parse_alternatives, parse_time_or_range
+from splitbrain.nemeses.schedule.parameters import check_selection, canonicalize_parameter, parse_parameters
+from splitbrain.nemeses.schedule.times import is_time, parse_seconds
 
-FRAME = ("name", "at", "every", "when", "after", "from", "until", "times", "fault", "target", "for")
+COMMON_KEYS = ("name", "at", "every", "when", "after", "from", "until", "times", "fault", "target", "for")
 MAX_REPEATS = 10_000
-ALWAYS = (0.0, float("inf"))
+UNBOUNDED_WINDOW = (0.0, float("inf"))
 
 
 class Line(msgspec.Struct, frozen=True):
@@ -48,26 +48,26 @@ class Line(msgspec.Struct, frozen=True):
     at: tuple[float, ...] = ()
     target: Any = ""
     params: Mapping[str, Any] = {}
-    lasts: float | Span | None = None
+    lasts: float | ValueRange | None = None
     name: str = ""
     when: tuple[Condition, ...] = ()
-    after: float | Span = 0.0
-    window: tuple[float, float] = ALWAYS
+    after: float | ValueRange = 0.0
+    window: tuple[float, float] = UNBOUNDED_WINDOW
     until: tuple[Condition, ...] = ()
     times: int = 0
     seed: str = ""
     loose: bool = False
 
-    def injection(self, turn: int) -> Strike:
+    def injection(self, turn: int) -> Injection:
         """Return the injection for the given repetition, with all random values sampled."""
         if not self.seed:
-            return Strike(self.target, self.params, _number(self.lasts), _number(self.after) or 0.0)
+            return Injection(self.target, self.params, _fixed_value(self.lasts), _fixed_value(self.after) or 0.0)
         rng = Random(f"{self.seed} {turn}")
-        params = {key: drawn(value, rng) for key, value in self.params.items()}
-        return Strike(drawn(self.target, rng), params, drawn(self.lasts, rng), drawn(self.after, rng))
+        params = {key: sample_value(value, rng) for key, value in self.params.items()}
+        return Injection(sample_value(self.target, rng), params, sample_value(self.lasts, rng), sample_value(self.after, rng))
 
 
-class Strike(NamedTuple):
+class Injection(NamedTuple):
     """One repetition of a line, with concrete values. Only the selector `target` remains to be resolved to nodes."""
 
     target: Any
@@ -76,7 +76,7 @@ class Strike(NamedTuple):
     after: float
 
 
-class Frame(NamedTuple):
+class ScheduleContext(NamedTuple):
     """The context in which lines are parsed and checked.
 
     `nodes` is empty if they are not known yet, and `known` holds the user's own names for them. `impossible` lists the faults that the
@@ -89,11 +89,11 @@ class Frame(NamedTuple):
     nodes: Sequence[str]
     seed: int = 0
     impossible: frozenset[str] = frozenset()
-    known: Sequence[Known] = ()
+    known: Sequence[Aliases] = ()
     elections: bool = False
 
 
-def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[str, int], total: int, frame: Frame) -> Line:
+def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[str, int], total: int, frame: ScheduleContext) -> Line:
     """Parse the line with index `number` out of `total`. It may refer to the lines in `names`.
 
     Raise a UsageError that names `where` and the key if the line is invalid.
@@ -103,57 +103,57 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
     if name not in frame.faults:
         raise UsageError(f"{where}: no fault is called {requested!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
     fault = frame.faults[name]
-    given = {key: named_in(key, value, frame.known) for key, value in raw.items() if key not in FRAME}
+    given = {key: canonicalize_parameter(key, value, frame.known) for key, value in raw.items() if key not in COMMON_KEYS}
     if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
         given["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
     unknown = sorted(set(given) - set(fault.params))
     if unknown:
-        allowed = ", ".join((*FRAME, *fault.params))
+        allowed = ", ".join((*COMMON_KEYS, *fault.params))
         raise UsageError(f"{where}: {name} has no parameter {unknown[0]!r}", way_out=f"a line of {name} may have: {allowed}")
 
     def canonical(spec: Any) -> Any:
-        return targets.in_our_names(spec, frame.known, names)
+        return node_selectors.canonicalize_selector(spec, frame.known, names)
 
     selected_by_shape = "pairs" in given or ("shape" in given and "pairs" in fault.params)
-    target = pick(raw.get("target", "" if selected_by_shape else "one"))
-    target = Pick(tuple(canonical(each) for each in target.of)) if isinstance(target, Pick) else canonical(target)
+    target = parse_alternatives(raw.get("target", "" if selected_by_shape else "one"))
+    target = OneOf(tuple(canonical(each) for each in target.of)) if isinstance(target, OneOf) else canonical(target)
     for each in alternatives(target):
-        targets.check(each, frame.nodes, where, names, frame.known)
-        check_whom(fault, given, each, where)
+        node_selectors.check_selector(each, frame.nodes, where, names, frame.known)
+        check_selection(fault, given, each, where)
 
     def parse(text: str, key: str) -> Condition:
-        return condition(text, f"{where}: {key}", names, total, frame.nodes, frame.known)
+        return parse_condition(text, f"{where}: {key}", names, total, frame.nodes, frame.known)
 
-    ends, until = _until(raw, where, frame)
-    waits = _waits(raw, where)
-    lasts = time_or_span(raw["for"], frame.failover_s, f"{where}: for") if "for" in raw else None
+    ends, until = _parse_until(raw, where, frame)
+    waits = _has_when(raw, where)
+    lasts = parse_time_or_range(raw["for"], frame.failover_s, f"{where}: for") if "for" in raw else None
     times = raw.get("times", 0)
     if isinstance(times, bool) or not isinstance(times, int) or times < 0 or ("times" in raw and times == 0):
         raise UsageError(f"{where}: times = {times!r} is not how often", way_out="times = 1")
-    start = seconds(raw.get("from", 0), frame.failover_s, f"{where}: from")
+    start = parse_seconds(raw.get("from", 0), frame.failover_s, f"{where}: from")
     seed = f"{frame.seed} {number}"
     return Line(
         fault=name,
-        at=() if waits else _moments(raw, where, start, ends, times, frame, Random(f"{seed} at")),
+        at=() if waits else _start_times(raw, where, start, ends, times, frame, Random(f"{seed} at")),
         target=target,
-        params=parameters(fault, given, where, frame.failover_s, frame.nodes),
+        params=parse_parameters(fault, given, where, frame.failover_s, frame.nodes),
         lasts=lasts,
         name=str(raw.get("name", "")),
-        when=tuple(parse(text, "when") for text in _texts(raw["when"])) if waits else (),
-        after=time_or_span(raw.get("after", 0), frame.failover_s, f"{where}: after"),
-        window=(start, ends) if waits else ALWAYS,
+        when=tuple(parse(text, "when") for text in _as_list(raw["when"])) if waits else (),
+        after=parse_time_or_range(raw.get("after", 0), frame.failover_s, f"{where}: after"),
+        window=(start, ends) if waits else UNBOUNDED_WINDOW,
         until=tuple(parse(text, "until") for text in until),
         times=times,
-        seed=seed if _open(raw) else "",
+        seed=seed if _has_random_values(raw) else "",
     )
 
 
-def _open(raw: Mapping[str, Any]) -> bool:
+def _has_random_values(raw: Mapping[str, Any]) -> bool:
     """Return True if one of the line's values may be random."""
     return any(isinstance(value, str) and (".." in value or "|" in value) for value in raw.values())
 
 
-def _waits(raw: Mapping[str, Any], where: str) -> bool:
+def _has_when(raw: Mapping[str, Any], where: str) -> bool:
     """Return True if the line has `when`. Raise UsageError unless it has exactly one of `at`, `every` and `when`."""
     start_keys = [key for key in ("at", "every", "when") if key in raw]
     if len(start_keys) != 1:
@@ -163,21 +163,21 @@ def _waits(raw: Mapping[str, Any], where: str) -> bool:
         raise UsageError(f"{where}: `after` belongs to `when`", way_out=f"write the later time into {start_keys[0]}")
     if start_keys == ["at"] and {"from", "times"} & set(raw):
         raise UsageError(f"{where}: a line with `at` begins once", way_out='for more: every = "10s" with from, until, times')
-    if start_keys == ["when"] and not (_texts(raw["when"]) and all(isinstance(text, str) for text in _texts(raw["when"]))):
+    if start_keys == ["when"] and not (_as_list(raw["when"]) and all(isinstance(text, str) for text in _as_list(raw["when"]))):
         hint = 'when = "primary-changed", or several, of which any will do: when = ["first ends", "next ends"]'
         raise UsageError(f"{where}: when = {raw['when']!r} is no condition", way_out=hint)
     return start_keys == ["when"]
 
 
-def _texts(given: Any) -> list[Any]:
+def _as_list(given: Any) -> list[Any]:
     return given if isinstance(given, list) else [given]
 
 
-def _until(raw: Mapping[str, Any], where: str, frame: Frame) -> tuple[float, list[str]]:
+def _parse_until(raw: Mapping[str, Any], where: str, frame: ScheduleContext) -> tuple[float, list[str]]:
     """Split `until` into (the time after which the line no longer begins, the conditions that end its fault)."""
     given = raw.get("until", [])
-    parts = _texts(given)
-    times = [seconds(part, frame.failover_s, f"{where}: until") for part in parts if is_time(part)]
+    parts = _as_list(given)
+    times = [parse_seconds(part, frame.failover_s, f"{where}: until") for part in parts if is_time(part)]
     texts = [part for part in parts if not is_time(part)]
     if not all(isinstance(text, str) for text in texts) or len(times) > 1:
         hint = 'until = "50s", until = "NAME begins", or both: until = ["50s", "NAME begins"]'
@@ -187,21 +187,21 @@ def _until(raw: Mapping[str, Any], where: str, frame: Frame) -> tuple[float, lis
     return min([frame.time_limit_s, *times]), texts
 
 
-def _moments(raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: Frame, rng: Random) -> tuple[float, ...]:
+def _start_times(raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: ScheduleContext, rng: Random) -> tuple[float, ...]:
     if "at" in raw:
-        return (float(drawn(time_or_span(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
-    every = time_or_span(raw["every"], frame.failover_s, f"{where}: every")
-    min_interval = every.low if isinstance(every, Span) else every
+        return (float(sample_value(parse_time_or_range(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
+    every = parse_time_or_range(raw["every"], frame.failover_s, f"{where}: every")
+    min_interval = every.low if isinstance(every, ValueRange) else every
     if min_interval <= 0 or (until - start) / min_interval > MAX_REPEATS:
         raise UsageError(f"{where}: every = {raw['every']!r} is too often", way_out='write every = "1s" or more')
     found: list[float] = []
     at = start
     while at < until - 1e-9 and (not times or len(found) < times):
         found.append(at)
-        at = start + every * len(found) if isinstance(every, float) else at + drawn(every, rng)
+        at = start + every * len(found) if isinstance(every, float) else at + sample_value(every, rng)
     return tuple(found)
 
 
-def _number(value: float | Span | None) -> float | None:
-    assert not isinstance(value, Span), "a line with something open has a seed"
+def _fixed_value(value: float | ValueRange | None) -> float | None:
+    assert not isinstance(value, ValueRange), "a line with something open has a seed"
     return value

@@ -24,62 +24,62 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.plane import LINKS as BETWEEN_NODES
-from splitbrain.nemeses.schedule.draws import Span, time_or_span
-from splitbrain.nemeses.schedule.line import Frame, Line, read_line
-from splitbrain.nemeses.schedule.opening import TARGET, choose_opening, least_time_limit, opening_length
-from splitbrain.nemeses.schedule.times import seconds
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS as BETWEEN_NODES
+from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_range
+from splitbrain.nemeses.schedule.line import ScheduleContext, Line, read_line
+from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
+from splitbrain.nemeses.schedule.times import parse_seconds
 
-QUIET_PART = 0.2
-SINGLES_PART = 1 / 3  # single faults first: a failure under one fault is easier to understand
-SHORTEST_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
-INSIDE = ("inside", "heals", "primary-changed")
+MAX_QUIET_FRACTION = 0.2
+SINGLE_FAULT_FRACTION = 1 / 3  # single faults first: a failure under one fault is easier to understand
+MIN_DURATION_S = 1.0  # idle nodes' heartbeats are up to a second apart, so a shorter partition may drop nothing
+OVERLAP_TRIGGERS = ("inside", "heals", "primary-changed")
 LINKS = ("links", "shape", "reset", "dns")
-KEYS = ("quiet", "lasts", "gap", "overlap")
+REQUIRED_KEYS = ("quiet", "lasts", "gap", "overlap")
 
 
-class _Kind(NamedTuple):
+class _MixEntry(NamedTuple):
     weight: float
     of_class: str
     raw: Mapping[str, Any]
 
 
-def draw_mix(data: Mapping[str, Any], where: str, frame: Frame, first: int) -> list[Line]:
+def generate_mix(data: Mapping[str, Any], where: str, frame: ScheduleContext, first: int) -> list[Line]:
     """Return the mix's lines in order of time, numbered from `first`. The result is deterministic. Raise UsageError if it is invalid."""
     mix = data["mix"]
-    if not isinstance(mix, dict) or set(mix) - {"failover"} != set(KEYS):
-        raise UsageError(f"{where}: [mix] must have {', '.join(KEYS)}", way_out="see docs/schedules.md")
-    lasts, gap = (_span(mix[key], frame, f"{where}: {key}") for key in ("lasts", "gap"))
-    quiet = min(seconds(mix["quiet"], frame.failover_s, f"{where}: quiet"), QUIET_PART * frame.time_limit_s)
+    if not isinstance(mix, dict) or set(mix) - {"failover"} != set(REQUIRED_KEYS):
+        raise UsageError(f"{where}: [mix] must have {', '.join(REQUIRED_KEYS)}", way_out="see docs/schedules.md")
+    lasts, gap = (_parse_range(mix[key], frame, f"{where}: {key}") for key in ("lasts", "gap"))
+    quiet = min(parse_seconds(mix["quiet"], frame.failover_s, f"{where}: quiet"), MAX_QUIET_FRACTION * frame.time_limit_s)
     if isinstance(mix["overlap"], bool) or not isinstance(mix["overlap"], int | float) or not 0 <= mix["overlap"] <= 100:
         raise UsageError(f"{where}: overlap = {mix['overlap']!r} is no percentage", way_out="overlap = 40")
     if not isinstance(mix.get("failover", False), bool):
         raise UsageError(f"{where}: failover = {mix['failover']!r} is neither true nor false", way_out="failover = true, or leave it out")
-    kinds = _kinds(data, where, frame)
+    kinds = _parse_entries(data, where, frame)
     rng = Random(f"{frame.seed} mix")
     lines: list[Line] = []
-    at, pairs_from = quiet, quiet + (frame.time_limit_s - quiet) * SINGLES_PART
+    at, pairs_from = quiet, quiet + (frame.time_limit_s - quiet) * SINGLE_FAULT_FRACTION
     opening = choose_opening(frame.faults[kind.raw["fault"]] for kind in kinds) if mix.get("failover") and frame.elections else None
-    if opening is not None and frame.time_limit_s >= least_time_limit(frame.failover_s):
+    if opening is not None and frame.time_limit_s >= min_time_limit(frame.failover_s):
         length = opening_length(frame.failover_s)
-        lines.append(_read({"fault": opening.name, "target": TARGET, "at": round(at, 3), "for": length}, where, first, frame))
+        lines.append(_make_line({"fault": opening.name, "target": OPENING_SELECTOR, "at": round(at, 3), "for": length}, where, first, frame))
         at += length + gap.low
-    while kinds and at + SHORTEST_S <= frame.time_limit_s:
-        kind = _drawn(kinds, rng)
-        length = min(_length(lasts, rng), frame.time_limit_s - at)
-        lines.append(_read({**kind.raw, "at": round(at, 3), "for": round(length, 3)}, where, first + len(lines), frame))
+    while kinds and at + MIN_DURATION_S <= frame.time_limit_s:
+        kind = _choose_entry(kinds, rng)
+        length = min(_sample_duration(lasts, rng), frame.time_limit_s - at)
+        lines.append(_make_line({**kind.raw, "at": round(at, 3), "for": round(length, 3)}, where, first + len(lines), frame))
         others = [each for each in kinds if each.of_class != kind.of_class]
         if others and at >= pairs_from and rng.uniform(0, 100) < mix["overlap"]:
-            second = _drawn(others, rng)
-            moment = _inside(rng, at, length, first + len(lines) - 1)
-            second_length = min(_length(lasts, rng), frame.time_limit_s - at)
-            lines.append(_read({**second.raw, **moment, "for": round(second_length, 3)}, where, first + len(lines), frame))
+            second = _choose_entry(others, rng)
+            moment = _overlap_timing(rng, at, length, first + len(lines) - 1)
+            second_length = min(_sample_duration(lasts, rng), frame.time_limit_s - at)
+            lines.append(_make_line({**second.raw, **moment, "for": round(second_length, 3)}, where, first + len(lines), frame))
         at += length + rng.uniform(gap.low, gap.high)
     return lines
 
 
-def _kinds(data: Mapping[str, Any], where: str, frame: Frame) -> list[_Kind]:
+def _parse_entries(data: Mapping[str, Any], where: str, frame: ScheduleContext) -> list[_MixEntry]:
     entries = data.get("kind")
     if not isinstance(entries, list) or not entries or not all(isinstance(entry, dict) for entry in entries):
         raise UsageError(f"{where} has a [mix] and no [[kind]]", way_out="name what is mixed: [[kind]] with weight, fault, target")
@@ -91,22 +91,22 @@ def _kinds(data: Mapping[str, Any], where: str, frame: Frame) -> list[_Kind]:
         raw = {key: value for key, value in entry.items() if key not in ("weight", "class")}
         read_line({**raw, "at": 0}, f"{where}, kind {number}", 0, {}, 1, frame)  # check every entry, even one that is never chosen
         effect = frame.faults[raw["fault"]].effect.partition(":")[0]
-        kinds.append(_Kind(float(weight), str(entry.get("class") or ("links" if effect in LINKS else effect)), raw))
+        kinds.append(_MixEntry(float(weight), str(entry.get("class") or ("links" if effect in LINKS else effect)), raw))
     if len(frame.nodes) == 1:
         kinds = _for_one_node(kinds, frame)
     return [kind for kind in kinds if kind.raw["fault"] not in frame.impossible]
 
 
-def _for_one_node(kinds: Sequence[_Kind], frame: Frame) -> list[_Kind]:
+def _for_one_node(kinds: Sequence[_MixEntry], frame: ScheduleContext) -> list[_MixEntry]:
     """Return the entries that need no second node, plus a `clients` fault with the total weight of the partitions."""
     single_node = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
     weight = sum(kind.weight for kind in kinds if kind.raw["fault"] == "partition")
-    return [*single_node, _Kind(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
+    return [*single_node, _MixEntry(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
 
 
-def _inside(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:
+def _overlap_timing(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:
     """Return the timing keys of a second fault: a random time during the first, or an event, which may never happen."""
-    moment = rng.choice(INSIDE)
+    moment = rng.choice(OVERLAP_TRIGGERS)
     if moment == "heals":
         return {"when": f"line {number + 1} heals", "times": 1}
     if moment == "primary-changed":
@@ -114,20 +114,20 @@ def _inside(rng: Random, at: float, length: float, number: int) -> dict[str, Any
     return {"at": round(at + rng.uniform(0.1, 0.8) * length, 3)}
 
 
-def _read(raw: Mapping[str, Any], where: str, number: int, frame: Frame) -> Line:
+def _make_line(raw: Mapping[str, Any], where: str, number: int, frame: ScheduleContext) -> Line:
     return msgspec.structs.replace(read_line(raw, f"{where}, drawn", number, {}, number + 1, frame), loose=True)
 
 
-def _drawn(kinds: Sequence[_Kind], rng: Random) -> _Kind:
+def _choose_entry(kinds: Sequence[_MixEntry], rng: Random) -> _MixEntry:
     return rng.choices(kinds, [kind.weight for kind in kinds])[0]
 
 
-def _length(lasts: Span, rng: Random) -> float:
+def _sample_duration(lasts: ValueRange, rng: Random) -> float:
     """Sample a duration log-uniformly, so that short and long faults are equally likely."""
-    low, high = max(SHORTEST_S, lasts.low), max(SHORTEST_S, lasts.high)
+    low, high = max(MIN_DURATION_S, lasts.low), max(MIN_DURATION_S, lasts.high)
     return math.exp(rng.uniform(math.log(low), math.log(high)))
 
 
-def _span(value: Any, frame: Frame, what: str) -> Span:
-    found = time_or_span(value, frame.failover_s, what)
-    return found if isinstance(found, Span) else Span(found, found)
+def _parse_range(value: Any, frame: ScheduleContext, what: str) -> ValueRange:
+    found = parse_time_or_range(value, frame.failover_s, what)
+    return found if isinstance(found, ValueRange) else ValueRange(found, found)

@@ -8,23 +8,23 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from splitbrain.harness.conditions import Failover
-from splitbrain.harness.fault import Fault
+from splitbrain.harness.core.protocols.conditions import Failover
+from splitbrain.harness.core.protocols.fault import Fault
 
-TARGET = "primary-or-one"
+OPENING_SELECTOR = "primary-or-one"
 ELECTIONS = 2  # allow for two, because the first may end without a winner
-CLIENTS_S = 2.0  # time for clients to give up on the old primary and use the new one
-REST_S = 10.0  # the minimum time left for the other faults
+CLIENT_SWITCH_S = 2.0  # time for clients to give up on the old primary and use the new one
+MIN_REMAINING_S = 10.0  # the minimum time left for the other faults
 
 
 def opening_length(failover_s: float) -> float:
     """Return the duration of the opening fault, in seconds."""
-    return ELECTIONS * failover_s + CLIENTS_S
+    return ELECTIONS * failover_s + CLIENT_SWITCH_S
 
 
-def least_time_limit(failover_s: float) -> float:
+def min_time_limit(failover_s: float) -> float:
     """Return the shortest fault phase that gets an opening fault, which may take at most half of the time."""
-    return opening_length(failover_s) + max(opening_length(failover_s), REST_S)
+    return opening_length(failover_s) + max(opening_length(failover_s), MIN_REMAINING_S)
 
 
 def choose_opening(faults: Iterable[Fault]) -> Fault | None:

@@ -13,45 +13,45 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.called import Known, meant
-from splitbrain.harness.clients.names import ALL, clients_of, concerns_clients, home_of, is_clients
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import Fault
-from splitbrain.nemeses.schedule.draws import Pick, Span, alternatives, longest, number_or_span, pick, time_or_span
+from splitbrain.harness.core.aliases import Aliases, resolve_name
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients, node_of_clients, is_client_group
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, upper_bound, parse_number_or_range, parse_alternatives, parse_time_or_range
 
 
-def parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:
+def parse_parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:
     """Return a fault's parameters with defaults filled in, times in seconds and ranges parsed. Raise UsageError for an invalid value.
 
     `nodes` is empty if they are not known yet.
     """
     merged = {**fault.params, **given}
     for key, choices in getattr(fault, "choices", {}).items():
-        merged[key] = pick(merged[key])
+        merged[key] = parse_alternatives(merged[key])
         for value in alternatives(merged[key]):
             if value not in choices:
                 raise UsageError(f"{where}: {key} = {value!r} is unknown to {fault.name}", way_out=f"there are: {', '.join(choices)}")
     for key in getattr(fault, "times", ()):
-        merged[key] = time_or_span(merged[key], failover_s, f"{where}: {key}", signed=True)
+        merged[key] = parse_time_or_range(merged[key], failover_s, f"{where}: {key}", signed=True)
     if "pairs" in merged:
         _check_pairs(fault, merged["pairs"], where, nodes)
     for key, default in fault.params.items():
         if key not in getattr(fault, "times", ()):
-            merged[key] = _typed(merged[key], default, where, key)
+            merged[key] = _coerce(merged[key], default, where, key)
     for key, (minimum, maximum) in getattr(fault, "ranges", {}).items():
         _check_range(merged[key], minimum, maximum, f"{where}: {key}", given.get(key, fault.params[key]))
-    if why := nonsense(fault, merged):
+    if why := combination_error(fault, merged):
         raise UsageError(f"{where}: {why}", way_out="give another value; splitbrain list faults shows them all")
     return merged
 
 
-def named_in(key: str, value: Any, known: Sequence[Known]) -> Any:
+def canonicalize_parameter(key: str, value: Any, known: Sequence[Aliases]) -> Any:
     """Replace the user's own node names by n1, n2, ... in the parameters that name nodes (`pairs` and `exact`)."""
 
     def canonical_names(name: Any) -> list[Any]:
-        if isinstance(name, str) and is_clients(name) and (home := home_of(name)):
+        if isinstance(name, str) and is_client_group(name) and (home := node_of_clients(name)):
             return [clients_of(node) for node in canonical_names(home)]
-        return [each.key for each in meant(name, known)] or [name] if isinstance(name, str) else [name]
+        return [each.key for each in resolve_name(name, known)] or [name] if isinstance(name, str) else [name]
 
     if key == "exact" and isinstance(value, Mapping):
         return {node: actions for name, actions in value.items() for node in canonical_names(name)}
@@ -67,46 +67,46 @@ def named_in(key: str, value: Any, known: Sequence[Known]) -> Any:
     return found
 
 
-def strikes_all(fault: Fault) -> bool:
+def works_without_selector(fault: Fault) -> bool:
     """Return True if the fault works without a selector, by affecting all nodes or those in its pairs or shape."""
     return "pairs" in fault.params or bool(getattr(fault, "everywhere", False))
 
 
-def check_whom(fault: Fault, given: Mapping[str, Any], target: Any, where: str) -> None:
+def check_selection(fault: Fault, given: Mapping[str, Any], target: Any, where: str) -> None:
     """Raise UsageError if a line would affect no node, or if both its shape and its selector choose the nodes."""
-    if target == "" and not strikes_all(fault):
+    if target == "" and not works_without_selector(fault):
         raise UsageError(f"{where}: target is empty, so {fault.name} would affect no node", way_out='target = "one", "all", "n2", ...')
     if target and given.get("shape") in getattr(fault, "sides", ()):
         hint = 'leave target out, or cut it off by shape = "split"'
         raise UsageError(f"{where}: shape = {given['shape']!r} already says which nodes are cut off, and so does target", way_out=hint)
 
 
-def nonsense(fault: Fault, params: Mapping[str, Any]) -> str:
+def combination_error(fault: Fault, params: Mapping[str, Any]) -> str:
     """Return the fault's objection to this combination of values, or "" if it has none or some values are still random."""
-    if any(isinstance(value, Span | Pick) for value in params.values()):
+    if any(isinstance(value, ValueRange | OneOf) for value in params.values()):
         return ""
     return str(getattr(fault, "nonsense", lambda _: "")(params))
 
 
-def _typed(value: Any, default: Any, where: str, key: str) -> Any:
+def _coerce(value: Any, default: Any, where: str, key: str) -> Any:
     """Return the value, converted to the type of its default if needed. Raise UsageError if it has the wrong type."""
     description = f"{where}: {key} = {value!r}"
     if isinstance(default, bool):
         if not isinstance(value, bool):
             raise UsageError(f"{description} is neither true nor false", way_out=f"{key} = true")
     elif isinstance(default, int | float):
-        value = number_or_span(value, f"{where}: {key}", isinstance(default, int))
-        if isinstance(value, bool) or not isinstance(value, int | float | Span) or not math.isfinite(longest(value)):
+        value = parse_number_or_range(value, f"{where}: {key}", isinstance(default, int))
+        if isinstance(value, bool) or not isinstance(value, int | float | ValueRange) or not math.isfinite(upper_bound(value)):
             raise UsageError(f"{description} is not a number", way_out=f"{key} = {default}")
     elif isinstance(default, str) and isinstance(value, int | float) and not isinstance(value, bool):
         value = str(value)  # version=3.5 on a command line
-    elif not isinstance(value, Pick) and not isinstance(value, type(default) if not isinstance(default, list | tuple) else (list, tuple)):
+    elif not isinstance(value, OneOf) and not isinstance(value, type(default) if not isinstance(default, list | tuple) else (list, tuple)):
         raise UsageError(f"{description} has the wrong type", way_out="splitbrain list faults shows its parameters")
     return value
 
 
 def _check_range(value: Any, minimum: float, maximum: float, what: str, given: Any) -> None:
-    low, high = (value.low, value.high) if isinstance(value, Span) else (value, value)
+    low, high = (value.low, value.high) if isinstance(value, ValueRange) else (value, value)
     if not minimum <= low <= high <= maximum:
         raise UsageError(
             f"{what} = {given!r} is out of range", way_out=f"give {what.rpartition(': ')[2]} from {minimum:.15g} to {maximum:.15g}"
@@ -117,13 +117,13 @@ def _check_pairs(fault: Fault, value: Any, where: str, nodes: Sequence[str]) -> 
     pairs = value if isinstance(value, list | tuple) else [value]
     if not all(isinstance(pair, list | tuple) and len(pair) == 2 and all(isinstance(end, str) for end in pair) for pair in pairs):
         raise UsageError(f"{where}: pairs = {value!r} are not pairs", way_out='pairs = [["n1", "n2"], ["n2", "n1"]]')
-    if concerns_clients(pairs) and not getattr(fault, "of_clients", False):
+    if involves_clients(pairs) and not getattr(fault, "of_clients", False):
         raise UsageError(
             f"{where}: {fault.name} strikes links between nodes, not those of clients", way_out="clients are cut off by: clients"
         )
-    if both := next((pair for pair in pairs if all(map(is_clients, pair))), None):
-        raise UsageError(f"{where}: pairs: {' and '.join(both)} have no link to each other", way_out=f'pairs = [["{ALL}", "n1"]]')
-    known_names = {ALL, *nodes, *map(clients_of, nodes)}
+    if both := next((pair for pair in pairs if all(map(is_client_group, pair))), None):
+        raise UsageError(f"{where}: pairs: {' and '.join(both)} have no link to each other", way_out=f'pairs = [["{ALL_CLIENTS}", "n1"]]')
+    known_names = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
     unknown = [end for pair in pairs for end in pair if nodes and end not in known_names]
     if unknown:
         raise UsageError(f"{where}: pairs: {unknown[0]!r} is no node", way_out=f"nodes are {', '.join(nodes)}")

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.fault import Fault
-from splitbrain.harness.op import FAIL, INVOKE, Op
-from splitbrain.nemeses.schedule.times import seconds, text
+from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.harness.core.op import FAIL, INVOKE, Op
+from splitbrain.nemeses.schedule.times import parse_seconds, format_time
 
 
-def recorded(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> str:
+def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> str:
     """Return the text of a schedule.toml with the injections that took effect or may have. Times count from `start_ns`."""
     import tomli_w
 
@@ -26,26 +26,26 @@ def recorded(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> s
         if op.type == INVOKE:
             pending[op.process] = op
             if op.f == "heal":  # a fault lasts until its heal begins; the heal's duration is measured again in the replay
-                _end(lines, op.value, op.time)
+                _set_duration(lines, op.value, op.time)
             continue
         invoke = pending.pop(op.process, None)
         if invoke is None:
             continue
-        if op.f != "heal" and op.f in faults and isinstance(op.value, dict) and (op.type != FAIL or _ran(op)):
-            lines[invoke.index] = _line(invoke, op, start_ns, faults[op.f])
+        if op.f != "heal" and op.f in faults and isinstance(op.value, dict) and (op.type != FAIL or _has_run(op)):
+            lines[invoke.index] = _injection_to_line(invoke, op, start_ns, faults[op.f])
     ordered = sorted(lines.values(), key=lambda line: int(line["began_ns"]))  # in the order in which they began
     for line in ordered:
         line.pop("began_ns")
     return tomli_w.dumps({"line": ordered})
 
 
-def _ran(failed: Op) -> bool:
+def _has_run(failed: Op) -> bool:
     """Return True if a failed operation is a command that did run, and so may have had an effect."""
     return bool((failed.value.get("evidence") or {}).get("ran"))
 
 
-def _line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
-    times = {key: seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())}  # no default is given in T
+def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
+    times = {key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())}  # no default is given in T
     defaults = {**fault.params, **times}
     evidence = done.value.get("evidence")
     # random choices that the fault made during the injection
@@ -54,9 +54,9 @@ def _line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     params = {key: value for key, value in given.items() if value != defaults.get(key)}
     for key in getattr(fault, "times", ()):
         if key in params:
-            params[key] = text(params[key])
+            params[key] = format_time(params[key])
     line = {
-        "at": text(max(0, invoke.time - start_ns) / 1e9),
+        "at": format_time(max(0, invoke.time - start_ns) / 1e9),
         "fault": invoke.f,
         "target": done.value.get("nodes") or done.value.get("target") or "",
     }
@@ -66,8 +66,8 @@ def _line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
     return {**line, **params, "began_ns": invoke.time}
 
 
-def _end(lines: dict[int, dict[str, Any]], value: Any, time: int) -> None:
+def _set_duration(lines: dict[int, dict[str, Any]], value: Any, time: int) -> None:
     of = value.get("of") if isinstance(value, dict) else None
     for index, line in lines.items():
         if of in (index, "all") and "for" not in line:
-            line["for"] = text((time - line["began_ns"]) / 1e9)
+            line["for"] = format_time((time - line["began_ns"]) / 1e9)

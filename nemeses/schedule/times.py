@@ -10,13 +10,13 @@ import math
 import re
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
 _TIME = re.compile(r"\s*(-?\d+(?:\.\d+)?)\s*(ms|s|m|T)?\s*")  # a number alone is seconds, in quotes too
 _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, None: 1.0}
 
 
-def seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> float:
+def parse_seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> float:
     """Parse a time into seconds. Raise a UsageError that names `what` if it is invalid, or negative without `signed`."""
     found = None
     if isinstance(value, int | float) and not isinstance(value, bool):
@@ -33,6 +33,6 @@ def is_time(value: Any) -> bool:
     return (isinstance(value, int | float) and not isinstance(value, bool)) or (isinstance(value, str) and bool(_TIME.fullmatch(value)))
 
 
-def text(value_s: float) -> str:
+def format_time(value_s: float) -> str:
     """Format seconds for a schedule, to the millisecond."""
     return f"{round(value_s * 1000)}ms" if round(value_s * 1000) % 1000 else f"{round(value_s)}s"

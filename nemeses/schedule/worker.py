@@ -12,14 +12,14 @@ from collections.abc import Mapping
 from random import Random
 from typing import Any
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.errors import SplitbrainError, Unsupported
-from splitbrain.harness.fault import Fault, Outcome, View
-from splitbrain.harness.op import Op
-from splitbrain.harness.plane import LINKS, FaultPlane
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.errors import SplitbrainError, Unsupported
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
 from splitbrain.harness.run.interpreter import NEMESIS_TIMEOUT_S
-from splitbrain.nemeses.schedule.parameters import nonsense, strikes_all
-from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from splitbrain.nemeses.schedule.parameters import combination_error, works_without_selector
+from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 
 
 class NemesisWorker:
@@ -46,7 +46,7 @@ class NemesisWorker:
     @property
     def limit_s(self) -> float:
         """The timeout for one injection or heal."""
-        return stretch(NEMESIS_TIMEOUT_S)
+        return scale_limit(NEMESIS_TIMEOUT_S)
 
     async def invoke(self, op: Op) -> Op:
         """Execute the operation, and return its completion with the evidence."""
@@ -55,35 +55,35 @@ class NemesisWorker:
                 return await self._heal(op)
             return await self._inject(op)
         except (SplitbrainError, OSError, TimeoutError) as error:  # the agent or the cluster died, so the outcome is unknown
-            return _done(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
+            return _completion(op, Outcome("unknown", str(error).partition("\n")[0] or type(error).__name__), op.value)
 
     async def _inject(self, op: Op) -> Op:
         fault, request = self.faults[op.f], op.value
         self._repetition += 1
         view = self.view._replace(rng=Random(f"{self.seed} {request['line']} {self._repetition}"))
-        if fault.effect.partition(":")[0] not in LINKS:  # this is not a link fault, so nodes without their own links are eligible too
+        if fault.effect.partition(":")[0] not in LINK_EFFECTS:  # this is not a link fault, so nodes without their own links are eligible too
             view = view._replace(linkless=frozenset())
         targets: list[str] = []
         try:
-            if why := nonsense(fault, request["params"]):  # checked again now that the random values are sampled
-                raise NoTarget(why)
-            if not request["target"] and not strikes_all(fault):
-                raise NoTarget("no target was named")
+            if why := combination_error(fault, request["params"]):  # checked again now that the random values are sampled
+                raise NoNodesSelected(why)
+            if not request["target"] and not works_without_selector(fault):
+                raise NoNodesSelected("no target was named")
             if request["target"]:
-                targets = await resolve(request["target"], view)
+                targets = await resolve_selector(request["target"], view)
             self.active_faults[op.index] = fault  # registered first, so that an interrupted injection can be healed
             outcome = await fault.inject(self.plane, str(op.index), targets, request["params"], view)
-        except (NoTarget, Unsupported) as refusal:
+        except (NoNodesSelected, Unsupported) as refusal:
             outcome = Outcome("skipped", str(refusal))
         if outcome.result in ("skipped", "failed"):
             self.active_faults.pop(op.index, None)
-        value = {**request, **_struck(targets, outcome.evidence)}
+        value = {**request, **_affected(targets, outcome.evidence)}
         if getattr(fault, "instant", False) and outcome.result == "injected":
             self.active_faults.pop(op.index, None)
             value["over"] = True  # already complete, so no heal follows
         if request.get("name") and outcome.result == "injected":
             self.nodes_by_line[request["name"]] = targets or value["nodes"]
-        return _done(op, outcome, value)
+        return _completion(op, outcome, value)
 
     async def _heal(self, op: Op) -> Op:
         of = op.value["of"]
@@ -91,11 +91,11 @@ class NemesisWorker:
             self.active_faults.clear()
             evidence = await self.plane.heal(closing=True)
             why = "; ".join(evidence["left"])
-            return _done(op, Outcome("healed" if evidence["healed"] else "failed", why, evidence), op.value)
+            return _completion(op, Outcome("healed" if evidence["healed"] else "failed", why, evidence), op.value)
         fault = self.active_faults.pop(of, None)
         if fault is None:
-            return _done(op, Outcome("healed", evidence={"exercised": False, "in_place": True}), op.value)
-        return _done(op, await fault.heal(self.plane, str(of)), op.value)
+            return _completion(op, Outcome("healed", evidence={"exercised": False, "in_place": True}), op.value)
+        return _completion(op, await fault.heal(self.plane, str(of)), op.value)
 
     def retire(self) -> None:
         """Do nothing: nemesis workers are never retired."""
@@ -105,7 +105,7 @@ class NemesisWorker:
         await asyncio.sleep(0)
 
 
-def _struck(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]:
+def _affected(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]:
     """Return the affected nodes and, for a link fault, pairs, for the report."""
     pairs = evidence.get("pairs")
     if isinstance(pairs, list):
@@ -114,7 +114,7 @@ def _struck(targets: list[str], evidence: Mapping[str, Any]) -> dict[str, Any]:
     return {"nodes": sorted(nodes) if isinstance(nodes, dict) else targets}
 
 
-def _done(op: Op, outcome: Outcome, value: Mapping[str, Any]) -> Op:
+def _completion(op: Op, outcome: Outcome, value: Mapping[str, Any]) -> Op:
     done: dict[str, Any] = {**value, "result": outcome.result}
     if outcome.evidence:
         done = {**done, "mechanism": outcome.evidence.get("mechanism", ""), "evidence": outcome.evidence}

@@ -13,9 +13,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
-from splitbrain.nemeses.shared.outcomes import struck
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.shared.outcomes import verify_or_skip
 
 PARAMS: Mapping[str, Any] = {
     "files": "*",  # a pattern in the node's own data (without a slash: for the file's name alone), or a path: /app/logs/*
@@ -32,18 +32,18 @@ RANGES: Mapping[str, tuple[float, float]] = {"count": (1, 1e5), "start": (0, 1e1
 CHOICES: Mapping[str, Sequence[str]] = {"service": ("down", "alive"), "layout": ("any", "helix")}
 
 
-def same_minority(nodes: Sequence[str]) -> list[str]:
+def fixed_minority(nodes: Sequence[str]) -> list[str]:
     """Return the nodes for random damage: always the same minority, so that a majority stays intact. It is empty for one or two nodes."""
     count = (len(nodes) - 1) // 2
     return list(nodes[len(nodes) - count :]) if count else []
 
 
-def out_of_order(params: Mapping[str, Any]) -> str:
+def byte_range_error(params: Mapping[str, Any]) -> str:
     """Return an error message if the byte range from `start` to `end` is empty, otherwise ""."""
     return f"end = {params['end']} lies before start = {params['start']}" if 0 < params["end"] <= params["start"] else ""
 
 
-async def strike(
+async def inject_damage(
     plane: FaultPlane, token: str, targets: Sequence[str], kind: str, params: Mapping[str, Any], view: View, **more: Any
 ) -> Outcome:
     """Damage the selected nodes' files. The fault is verified if the bytes read back differ from before."""
@@ -55,10 +55,10 @@ async def strike(
         "judged": view.running is not None,  # a checked run needs undamaged copies; a fault injected by hand does not
         **more,
     }
-    return await struck(plane, token, await plane.disk(token, targets, damage=request))
+    return await verify_or_skip(plane, token, await plane.disk(token, targets, damage=request))
 
 
-async def over(plane: FaultPlane, token: str) -> Outcome:
+async def restart_damaged(plane: FaultPlane, token: str) -> Outcome:
     """Start the nodes with their damaged files. The fault counts as exercised if some bytes changed and a node ran with them."""
     evidence = await plane.undo(token)
     if evidence["in_place"]:

@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any
 
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared import partition_shapes
 from splitbrain.nemeses.shared.outcomes import proved
 
@@ -20,25 +20,25 @@ RANGES: Mapping[str, tuple[float, float]] = {"chance": (0.001, 1), "correlation"
 CHOICES: Mapping[str, Sequence[str]] = {"direction": ("both", "in", "out")}
 
 
-def pairs_of(targets: Sequence[str], params: Mapping[str, Any], nodes: Sequence[str]) -> list[partition_shapes.Pair]:
+def affected_pairs(targets: Sequence[str], params: Mapping[str, Any], nodes: Sequence[str]) -> list[partition_shapes.Pair]:
     """Return the directed pairs between each selected node (all, if none is selected) and every other node, or those given in `pairs`."""
     if params["pairs"]:
         return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= set(nodes)})
     chosen = list(targets) or list(nodes)
     if params["direction"] == "both":
-        return partition_shapes.alone(chosen, nodes)
+        return partition_shapes.isolate_each(chosen, nodes)
     return partition_shapes.one_way(chosen, nodes) if params["direction"] == "out" else partition_shapes.one_way(nodes, chosen)
 
 
-async def worsen(plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View, **quality: float) -> Outcome:
+async def degrade_links(plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View, **quality: float) -> Outcome:
     """Degrade the links to this quality. The fault counts as injected if a probe burst verifies it."""
-    pairs = pairs_of(targets, params, view.nodes)
+    pairs = affected_pairs(targets, params, view.nodes)
     if not pairs:
         return Outcome("skipped", f"{', '.join(targets) or 'the only node'} has no link to another node")
     return await proved(plane, token, await plane.shape(token, pairs, **quality))
 
 
-def whom(rng: Random) -> tuple[Any, dict[str, Any]]:
+def sample_links(rng: Random) -> tuple[Any, dict[str, Any]]:
     """Return a random selector and direction for a link fault: mostly one node's links, in both directions."""
     target = rng.choice(["one", "one", "primary-or-one", "minority", "all"])
     return target, {"direction": rng.choice(["both", "both", "both", "in", "out"])}

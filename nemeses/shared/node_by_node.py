@@ -12,17 +12,17 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import Outcome, View
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import Outcome, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 
-WHOLE_S = 50.0  # for all nodes together, because an operation times out after a minute
-LEAST_S = 1.0
-Change = Callable[[str], Awaitable[None]]
+TOTAL_TIMEOUT_S = 50.0  # for all nodes together, because an operation times out after a minute
+MIN_STEP_TIMEOUT_S = 1.0
+NodeChange = Callable[[str], Awaitable[None]]
 
 
-async def take_turns(
-    plane: FaultPlane, token: str, turns: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: Change | None = None
+async def restart_in_turn(
+    plane: FaultPlane, token: str, turns: Sequence[Sequence[str]], params: Mapping[str, Any], view: View, change: NodeChange | None = None
 ) -> Outcome:
     """Restart these groups of nodes one after the other. The fault counts as injected if every node that was up serves again.
 
@@ -32,12 +32,12 @@ async def take_turns(
     why, began = "", time.monotonic()
     for number, turn in enumerate(turns):
         try:
-            why = await _turn(plane, token, turn, params, view, change, reports, began + WHOLE_S)
+            why = await _restart_group(plane, token, turn, params, view, change, reports, began + TOTAL_TIMEOUT_S)
         except Unsupported as refusal:  # the run's final heal has begun
             why = f"{', '.join(turn)}: {refusal}"
         remaining = [node for rest in turns[number + 1 :] for node in rest]
-        if not why and remaining and time.monotonic() - began + float(params["pause"]) > WHOLE_S:
-            why = f"{WHOLE_S:g} s are over"
+        if not why and remaining and time.monotonic() - began + float(params["pause"]) > TOTAL_TIMEOUT_S:
+            why = f"{TOTAL_TIMEOUT_S:g} s are over"
         if why:
             why += f"; {', '.join(remaining)} not touched" if remaining else ""
             break
@@ -56,13 +56,13 @@ async def take_turns(
     return Outcome("injected", evidence=evidence) if was_up else Outcome("skipped", "no node had a process: down already", evidence)
 
 
-async def _turn(
+async def _restart_group(
     plane: FaultPlane,
     token: str,
     turn: Sequence[str],
     params: Mapping[str, Any],
     view: View,
-    change: Change | None,
+    change: NodeChange | None,
     reports: dict[str, Any],
     deadline: float,
 ) -> str:
@@ -70,7 +70,7 @@ async def _turn(
     start = time.monotonic()
 
     def limit_s() -> float:
-        return min(float(params["limit"]), max(LEAST_S, deadline - time.monotonic()))
+        return min(float(params["limit"]), max(MIN_STEP_TIMEOUT_S, deadline - time.monotonic()))
 
     down = await (plane.kill(token, turn) if params["by"] == "kill" else plane.stop(token, turn, limit_s()))
     for node in turn:

@@ -5,8 +5,8 @@ A fault that could not be verified is undone at once, so that no partly injected
 
 from __future__ import annotations
 
-from splitbrain.harness.fault import Outcome
-from splitbrain.harness.plane import Evidence, FaultPlane
+from splitbrain.harness.core.protocols.fault import Outcome
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 
 
 async def proved(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
@@ -17,7 +17,7 @@ async def proved(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
     return Outcome("failed", str(evidence.get("why") or "it did not take effect, for an unknown reason"), evidence)
 
 
-async def struck(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
+async def verify_or_skip(plane: FaultPlane, token: str, evidence: Evidence) -> Outcome:
     """Like `proved`, but for effects that need a running node: return "skipped" if it failed and no selected node has a process."""
     reports = evidence.get("nodes", {})
     if reports and not evidence["in_place"] and not any(node.get("pids") for node in reports.values()):

@@ -28,7 +28,7 @@ def split(side: Collection[str], nodes: Iterable[str]) -> list[Pair]:
     return sorted(one_way(side, others) + one_way(others, side))
 
 
-def alone(chosen: Collection[str], nodes: Sequence[str]) -> list[Pair]:
+def isolate_each(chosen: Collection[str], nodes: Sequence[str]) -> list[Pair]:
     """Return the pairs that isolate each chosen node from all others, including the other chosen ones."""
     return sorted({pair for node in chosen for pair in split([node], nodes)})
 
@@ -48,13 +48,13 @@ def majorities_ring(nodes: Sequence[str]) -> list[Pair]:
     """
     n = len(nodes)
     if n > 5:
-        return _unlinked(nodes)
+        return _greedy_majorities(nodes)
     size = majority(n)
     reachable = {node: {nodes[(i + k - (size - 1) // 2) % n] for k in range(size)} for i, node in enumerate(nodes)}
     return sorted((source, node) for node in nodes for source in nodes if source not in reachable[node])
 
 
-def _unlinked(nodes: Sequence[str]) -> list[Pair]:
+def _greedy_majorities(nodes: Sequence[str]) -> list[Pair]:
     links = {node: {node} for node in nodes}
     while underconnected := [node for node in nodes if len(links[node]) < majority(len(nodes))]:
         node = min(underconnected, key=lambda each: len(links[each]))

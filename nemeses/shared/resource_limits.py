@@ -10,19 +10,19 @@ from collections.abc import Sequence
 from random import Random
 from typing import Any
 
-from splitbrain.harness.fault import Outcome
-from splitbrain.harness.plane import FaultPlane
+from splitbrain.harness.core.protocols.fault import Outcome
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
 from splitbrain.nemeses.shared.outcomes import proved
 
-WHOM = ("one", "one", "primary-or-one", "primary-or-one", "minority", "majority")
+SELECTORS = ("one", "one", "primary-or-one", "primary-or-one", "minority", "majority")
 
 
-def whom(rng: Random) -> str:
+def sample_selector(rng: Random) -> str:
     """Return a random selector for a limit: mostly one node, since unequal speeds cause more trouble than uniformly slow ones."""
-    return rng.choice(WHOM)
+    return rng.choice(SELECTORS)
 
 
-async def take(plane: FaultPlane, token: str, targets: Sequence[str], **what: Any) -> Outcome:
+async def apply_limit(plane: FaultPlane, token: str, targets: Sequence[str], **what: Any) -> Outcome:
     """Limit the selected nodes. The fault is injected if it is verified on all that have processes, and skipped if none has any."""
     evidence = await plane.limit(token, targets, **what)
     reports = evidence.get("nodes", {})

@@ -20,22 +20,22 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.checker_spec import CheckerSpec
-from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.messages import launch
-from splitbrain.harness.messages.caller import Caller, Net
-from splitbrain.harness.messages.console import KINDS
-from splitbrain.harness.messages.links import DISTRIBUTIONS, Quality
-from splitbrain.harness.messages.message import is_client
-from splitbrain.harness.messages.network import MessageNetwork
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.maelstrom import launch
+from splitbrain.harness.maelstrom.caller import Caller, Net
+from splitbrain.harness.maelstrom.console import KINDS
+from splitbrain.harness.maelstrom.links import DISTRIBUTIONS, LinkQuality
+from splitbrain.harness.core.message import is_client
+from splitbrain.harness.maelstrom.network import MessageNetwork
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Node, Recipe, Service, Site, Target
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.maelstrom import client
 from splitbrain.targets.maelstrom.client import MaelstromClient
-from splitbrain.targets.maelstrom.partitions import draw_partitions
+from splitbrain.targets.maelstrom.partitions import sample_partitions
 from splitbrain.targets.maelstrom.topology import TOPOLOGIES, neighbours
 
 
@@ -58,9 +58,9 @@ APIS: Mapping[str, Api] = {
     "txn-list-append": Api(client.Txn, "list-append"),
     "txn-rw-register": Api(client.Txn, "rw-register"),
 }
-LAST_WORD_S = 0.4
-ANSWER_S = 0.5  # how long a node may take to answer before it is probed, and then to answer the probe
-PROBES: Mapping[str, Mapping[str, Any]] = {  # requests that change no data; other workloads have a plain read
+FINAL_OUTPUT_WAIT_S = 0.4
+PROBE_TIMEOUT_S = 0.5  # how long a node may take to answer before it is probed, and then to answer the probe
+PROBE_REQUESTS: Mapping[str, Mapping[str, Any]] = {  # requests that change no data; other workloads have a plain read
     "echo": {"type": "echo", "echo": "are you there?"},
     "unique-ids": {"type": "generate"},
     "kafka": {"type": "list_committed_offsets", "keys": ["0"]},
@@ -112,7 +112,7 @@ class Maelstrom(Target):
         api = self.api = APIS[self.opt["api"]]
         self.workloads = (api.workload,)  # type: ignore[misc]
         self.settle_s = self.opt["settle"] if api.workload in ("set", "counter", "log") else 0.0
-        quality = Quality(self.opt["latency"], self.opt["latency_dist"], self.opt["loss"], self.opt["order"])
+        quality = LinkQuality(self.opt["latency"], self.opt["latency_dist"], self.opt["loss"], self.opt["order"])
         self.fixed_load = self.opt["timing"] == "maelstrom"  # the load is what the command line says, and ends at the time limit
         logged_kinds = [kind for kind in str(self.opt["log"]).split(",") if kind]
         if unknown := [kind for kind in logged_kinds if kind not in KINDS]:
@@ -128,7 +128,7 @@ class Maelstrom(Target):
     @classmethod
     def judges(cls, options: Mapping[str, Any]) -> list[CheckerSpec]:
         """Return the checker that examines the nodes' messages and enforces the option `limits`."""
-        return [CheckerSpec("messages", {"limits": limits_of(str(options.get("limits", "")))})]
+        return [CheckerSpec("messages", {"limits": parse_limits(str(options.get("limits", "")))})]
 
     def node_names(self, count: int) -> list[str]:
         """Return the names from the option `names`, else n1, n2, ... (or n0, n1, ...). Raise UsageError for unusable names."""
@@ -149,7 +149,7 @@ class Maelstrom(Target):
         if not self.fixed_load or "partition" not in plan.nemesis or {"default", "all"} & set(plan.nemesis):
             return [], plan.nemesis
         others = [name for name in plan.nemesis if name != "partition"]
-        return draw_partitions(plan.seed, plan.interval, plan.time_limit, len(nodes)), others
+        return sample_partitions(plan.seed, plan.interval, plan.time_limit, len(nodes)), others
 
     def recipe(self) -> Recipe:
         """Return a recipe that only needs Python, for the launcher. Raise UsageError if the node program cannot be started."""
@@ -189,9 +189,9 @@ class Maelstrom(Target):
         """Replay the stored message order that the option `replay` names. Return None without that option."""
         if not self.opt["replay"]:
             return None
-        from splitbrain.harness.messages.explore.record import conduct
+        from splitbrain.harness.maelstrom.explore.record import record_order
 
-        return conduct(setup, folder, self.opt["replay"])
+        return record_order(setup, folder, self.opt["replay"])
 
     def client_class(self) -> type:
         """Return the client class for the workload that the nodes implement."""
@@ -249,8 +249,8 @@ class Maelstrom(Target):
         self._first_checked_at.setdefault(node, time.monotonic())
         pipes = network.nodes.get(node)
         ended = pipes is not None and not pipes.open
-        if ended or time.monotonic() > self._first_checked_at[node] + float(self.opt["ready_timeout"]) - LAST_WORD_S:
-            await asyncio.sleep(LAST_WORD_S / 2)  # let its last log lines arrive
+        if ended or time.monotonic() > self._first_checked_at[node] + float(self.opt["ready_timeout"]) - FINAL_OUTPUT_WAIT_S:
+            await asyncio.sleep(FINAL_OUTPUT_WAIT_S / 2)  # let its last log lines arrive
             message = (
                 f"{node} ended before it was ready" if ended else f"{node} was not ready within {self.opt['ready_timeout']:g} s: {status}"
             )
@@ -266,15 +266,15 @@ class Maelstrom(Target):
         """
         unanswered = self.network.unanswered
         if unanswered.get(node):
-            await asyncio.sleep(ANSWER_S)
+            await asyncio.sleep(PROBE_TIMEOUT_S)
         if unanswered.get(node):
             caller = Caller(self.network)
             try:
                 with contextlib.suppress(Definite, Indefinite, TimeoutError):  # an error is an answer too
-                    await asyncio.wait_for(caller.ask(node, PROBES.get(self.opt["api"], {"type": "read"})), ANSWER_S)
+                    await asyncio.wait_for(caller.ask(node, PROBE_REQUESTS.get(self.opt["api"], {"type": "read"})), PROBE_TIMEOUT_S)
             finally:
                 caller.close()
-        return f"it left its last {counted(len(waiting), 'request')} unanswered" if (waiting := unanswered.get(node)) else ""
+        return f"it left its last {format_count(len(waiting), 'request')} unanswered" if (waiting := unanswered.get(node)) else ""
 
     def _format_init_command(self, node: str) -> str:
         body = {"type": "init", "msg_id": 1, "node_id": node, "node_ids": [node]}
@@ -282,7 +282,7 @@ class Maelstrom(Target):
         return f"echo '{line}' | {shlex.quote(str(self.opt['bin']))} {self.opt['args']}".rstrip()
 
 
-def limits_of(text: str) -> dict[str, float]:
+def parse_limits(text: str) -> dict[str, float]:
     """Parse the option `limits` (name=number,...). Raise UsageError if it is malformed."""
     found = {}
     for part in filter(None, text.split(",")):

@@ -10,10 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import ErrorTable, Ext, MicroOp
-from splitbrain.harness.messages.caller import Caller, Net, Refused
-from splitbrain.harness.messages.message import NO_KEY, NOT_EXPECTED
-from splitbrain.harness.target import Access
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp
+from splitbrain.harness.maelstrom.caller import Caller, Net, Refused
+from splitbrain.harness.core.message import NO_KEY, PRECONDITION_FAILED
+from splitbrain.harness.core.protocols.target import Access
 
 _NUMBER = re.compile(r"\d+$")
 
@@ -101,21 +101,21 @@ class LinKv(MaelstromClient):
     async def read(self, key: str, ext: Ext = None) -> Any:
         """Return the key's value, or None if it does not exist."""
         try:
-            return await self.get("read", "value", Any, key=number_of(key))
+            return await self.get("read", "value", Any, key=key_number(key))
         except Refused as error:
             if error.code == NO_KEY:
                 return None
             raise
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
-        await self.ask("write", key=number_of(key), value=value)
+        await self.ask("write", key=key_number(key), value=value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set. Return False if the key has another value or does not exist."""
         try:
-            await self.ask("cas", key=number_of(key), **{"from": old, "to": new})
+            await self.ask("cas", key=key_number(key), **{"from": old, "to": new})
         except Refused as error:
-            if error.code in (NO_KEY, NOT_EXPECTED):
+            if error.code in (NO_KEY, PRECONDITION_FAILED):
                 return False
             raise
         return True
@@ -126,7 +126,7 @@ class Txn(MaelstromClient):
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> Sequence[MicroOp]:
         """Execute a transaction, and return its micro-ops with the values read."""
-        request = [[f, number_of(key), value] for f, key, value in micro_ops]
+        request = [[f, key_number(key), value] for f, key, value in micro_ops]
         done: list[list[Any]] = await self.get("txn", "txn", list[list[Any]], txn=request)
         if [mop[:2] for mop in done] != [mop[:2] for mop in request] or any(len(mop) != 3 for mop in done):
             raise self.caller.report_wrong_reply(self.node, {"type": "txn"}, repr(done).encode(), f"the operations of {request}")
@@ -144,7 +144,7 @@ class Kafka(MaelstromClient):
         self.next_offsets: dict[str, int] = {}
 
     def _register_topic(self, topic: str) -> str:
-        name = str(number_of(topic))
+        name = str(key_number(topic))
         self.topics[name] = topic
         return name
 
@@ -177,7 +177,7 @@ class Kafka(MaelstromClient):
         self.next_offsets[self._register_topic(topic)] = offset
 
 
-def number_of(key: str) -> int:
+def key_number(key: str) -> int:
     """Return the number at the end of a key."""
     found = _NUMBER.search(key)
     assert found is not None, f"{key} has no number"

@@ -14,26 +14,26 @@ from collections.abc import Iterator
 from random import Random
 from typing import Any
 
-SHORTEST_S = 1.0  # heartbeats of idle nodes are up to a second apart: a shorter partition may drop nothing
-WARM_UP = 0.2  # of the time limit: the time before the first partition, in which nodes can elect a leader
+MIN_PARTITION_S = 1.0  # heartbeats of idle nodes are up to a second apart: a shorter partition may drop nothing
+MAX_WARM_UP_SHARE = 0.2  # of the time limit: the time before the first partition, in which nodes can elect a leader
 
 
-def draw_partitions(seed: int, interval_s: float, limit_s: float, nodes: int) -> list[dict[str, Any]]:
+def sample_partitions(seed: int, interval_s: float, limit_s: float, nodes: int) -> list[dict[str, Any]]:
     """Return schedule lines in order of time. The same arguments give the same lines."""
     rng = Random(f"{seed} partition")
     splits = ["one", "majority", "minority-third"] if nodes > 3 else ["one"]  # with three nodes the others are the same, or block nothing
     shapes = [*splits, "majorities-ring"] if nodes > 2 else splits
-    lengths = _draw_lengths(rng, interval_s)
-    at = rng.uniform(0.5, 1.0) * min(interval_s / 2, WARM_UP * limit_s)
+    lengths = _sample_lengths(rng, interval_s)
+    at = rng.uniform(0.5, 1.0) * min(interval_s / 2, MAX_WARM_UP_SHARE * limit_s)
     lines: list[dict[str, Any]] = []
-    while not lines or at + SHORTEST_S <= limit_s:
-        length = min(max(next(lengths), min(SHORTEST_S, interval_s)), limit_s - at)
+    while not lines or at + MIN_PARTITION_S <= limit_s:
+        length = min(max(next(lengths), min(MIN_PARTITION_S, interval_s)), limit_s - at)
         lines.append({"fault": "partition", "shape": rng.choice(shapes if lines else splits), "at": round(at, 3), "for": round(length, 3)})
         at += length + rng.uniform(0, 2 * interval_s)
     return lines
 
 
-def _draw_lengths(rng: Random, mean_s: float) -> Iterator[float]:
+def _sample_lengths(rng: Random, mean_s: float) -> Iterator[float]:
     """Yield lengths that are uniform in [0, 2 * mean], in pairs: a long one, then one equally far below the mean."""
     while True:
         above = rng.uniform(0, mean_s)

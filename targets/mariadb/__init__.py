@@ -14,21 +14,21 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import Definite
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import TRANSACTIONS, Promise, select_promise
-from splitbrain.harness.target import Access, Recipe, Site
+from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
+from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database
-from splitbrain.targets.mariadb import places, recognise, start, survey, tables
-from splitbrain.targets.mariadb.catching_up import find_lag
-from splitbrain.targets.mariadb.client import SYNC_WAIT, MariadbClient
+from splitbrain.targets.mariadb import topology, detect, start, preflight, tables
+from splitbrain.targets.mariadb.replication_lag import find_lag
+from splitbrain.targets.mariadb.client import DEFAULT_SYNC_WAIT, MariadbClient
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.promises import PROMISES
-from splitbrain.targets.mariadb.wire import PORT, library
-from splitbrain.targets.sql_client import APPENDS, ISOLATION_LEVELS, schema
+from splitbrain.targets.mariadb.connection import PORT, load_library as library
+from splitbrain.targets.sql.client import APPENDS_OPTION, ISOLATION_LEVELS, schema_name
 from splitbrain.targets.tls import TLS_OPTIONS
 
-GROUP_LEVELS = ("before", "before_and_after", "after", "before_on_primary_failover", "eventual")
+GROUP_CONSISTENCY_LEVELS = ("before", "before_and_after", "after", "before_on_primary_failover", "eventual")
 
 
 class Mariadb(Database):
@@ -43,10 +43,10 @@ class Mariadb(Database):
             "", "MariaDB only; on: a transaction may not change what others changed since its snapshot", ("", "on", "off")
         ),
         "wsrep_sync_wait": Option(None, "Galera: which statements wait until the member has caught up (default: 7; 0: none)", kind=int),
-        "group_replication_consistency": Option("before", "MySQL Group Replication: what a transaction waits for", GROUP_LEVELS),
+        "group_replication_consistency": Option("before", "MySQL Group Replication: what a transaction waits for", GROUP_CONSISTENCY_LEVELS),
         "flush": Option(1, "innodb_flush_log_at_trx_commit; 0 loses writes when a server is killed, 2 when power is cut", (0, 1, 2)),
         "reads": Option("primary", "any: what only reads goes to the client's own node, where a replica is behind", ("primary", "any")),
-        "appends": APPENDS,
+        "appends": APPENDS_OPTION,
         "user": Option("", "who logs in; root if nothing is said"),
         "password": PASSWORD_OPTION,
         "database": Option("", "an existing database for the run's tables (default: the run creates one)"),
@@ -61,10 +61,10 @@ class Mariadb(Database):
 
     client_type = MariadbClient
     load_library = staticmethod(library)
-    detect_instance = staticmethod(recognise.recognise)
-    build_service = staticmethod(start.service)
-    inspect_system = staticmethod(survey.survey)
-    find_primaries = staticmethod(places.believers)
+    detect_instance = staticmethod(detect.detect_mariadb)
+    build_service = staticmethod(start.build_service)
+    inspect_system = staticmethod(preflight.inspect_mariadb)
+    find_primaries = staticmethod(topology.find_primaries)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
@@ -76,28 +76,28 @@ class Mariadb(Database):
 
     async def read_settings(self, access: Access) -> None:
         """Read the servers' product and cluster type, and create the run's tables. Raise UsageError if the options do not work there."""
-        self._facts = await survey.read_facts(access.site, self.opt)
+        self._facts = await preflight.read_facts(access.site, self.opt)
         await MariadbClient.create_tables(access)
 
     def settings(self) -> Mapping[str, Any]:
         """Return the options plus the facts read from the servers. Until those are read, they are inferred from the options."""
         found = {**self.opt, "product": "mariadb", "cluster": "galera" if self.opt["topology"] == "galera" else "none", **self._facts}
         if found["cluster"] == "galera":
-            reads_wait = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & SYNC_WAIT == SYNC_WAIT
+            reads_wait = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & DEFAULT_SYNC_WAIT == DEFAULT_SYNC_WAIT
         else:
-            reads_wait = found["group_replication_consistency"] in GROUP_LEVELS[:2]
+            reads_wait = found["group_replication_consistency"] in GROUP_CONSISTENCY_LEVELS[:2]
         isolation = select_promise(self.promises, found, TRANSACTIONS)
         return {**found, "stale_reads": not reads_wait, "lost_updates": isolation is not None and isolation.model == "read-committed"}
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers and is synced or replicating, else the reason."""
-        async with places.wire(access) as connection:
-            if member := await places.galera(connection):
+        async with topology.connect(access) as connection:
+            if member := await topology.read_galera_status(connection):
                 synced = member["wsrep_ready"] == "ON" and member["wsrep_local_state_comment"] == "Synced"
                 return None if synced else f"it is {member['wsrep_local_state_comment']}, {member['wsrep_cluster_status']}"
             if (in_group := await read_member(connection)) is not None:
                 return f"it {in_group.problem}" if in_group.problem else None
-            source = await places.upstream(connection) or {}
+            source = await topology.read_replica_status(connection) or {}
         running = source.get("Slave_IO_Running", "Yes") == "Yes" == source.get("Slave_SQL_Running", "Yes")
         return (
             None if running else f"a replica that does not receive what the primary writes: {source.get('Last_IO_Error') or 'connecting'}"
@@ -105,7 +105,7 @@ class Mariadb(Database):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has everything that the writable nodes had when they were queried, else what it lacks."""
-        primaries = await places.believers(access.site, self.opt)
+        primaries = await topology.find_primaries(access.site, self.opt)
         return await find_lag(access, primaries) if primaries else "no node takes writes"
 
     async def primaries(self, site: Site) -> Sequence[str]:
@@ -116,13 +116,13 @@ class Mariadb(Database):
 
     async def version(self, access: Access) -> str:
         """Return the server's version. MySQL is marked as such, since reports put the target's name before the version."""
-        async with places.wire(access) as connection:
+        async with topology.connect(access) as connection:
             return str((await connection.ask("select version()"))[0][0]).split("-")[0] + ("" if connection.is_mariadb else " (MySQL)")
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Drop the run's tables on one writable node; the others follow. Raise Definite if there is none: then nothing was removed."""
-        primaries = await places.believers(site, self.opt)
+        primaries = await topology.find_primaries(site, self.opt)
         if not primaries:
             raise Definite("no node takes writes")
-        async with places.wire(Access(primaries[0], site, self.opt, TIDY_TIMEOUT_S)) as connection:
-            return await tables.drop(connection, schema(prefix), self.opt["database"])
+        async with topology.connect(Access(primaries[0], site, self.opt, TIDY_TIMEOUT_S)) as connection:
+            return await tables.drop_tables(connection, schema_name(prefix), self.opt["database"])

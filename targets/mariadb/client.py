@@ -13,18 +13,18 @@ import json
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Ext
-from splitbrain.harness.errors import Definite
-from splitbrain.harness.target import Access, Node
-from splitbrain.targets.mariadb import places, tables
+from splitbrain.harness.core.protocols.capabilities import Ext
+from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.targets.mariadb import topology, tables
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.variables import is_on, read_variables
-from splitbrain.targets.mariadb.wire import Wire
-from splitbrain.targets.sql_client import Connection, SqlClient, schema
+from splitbrain.targets.mariadb.connection import MariadbConnection
+from splitbrain.targets.sql.client import Connection, SqlClient, schema_name
 
-SETTINGS = ("innodb_snapshot_isolation", "wsrep_sync_wait")  # options that every session gets, if they have a value
-SYNC_WAIT = 7  # wsrep_sync_wait by default: BEGIN, SELECT, UPDATE, DELETE and INSERT wait until the member has caught up
-TAKE_TURN = "insert into locks (name, token, held) values (%s, 0, false) on duplicate key update token = token + 1"
+SESSION_OPTIONS = ("innodb_snapshot_isolation", "wsrep_sync_wait")  # options that every session gets, if they have a value
+DEFAULT_SYNC_WAIT = 7  # wsrep_sync_wait by default: BEGIN, SELECT, UPDATE, DELETE and INSERT wait until the member has caught up
+LOCK_QUEUE_SQL = "insert into locks (name, token, held) values (%s, 0, false) on duplicate key update token = token + 1"
 
 
 class MariadbClient(SqlClient):
@@ -37,31 +37,31 @@ on duplicate key update items = concat_ws(',', items, values(items))"""
 on duplicate key update value = cast(value as signed) + cast(values(value) as signed)"""
     READ_ONLY: ClassVar[tuple[str, ...]] = ("1290", "1792")
 
-    async def connect(self, access: Access) -> Wire:
+    async def connect(self, access: Access) -> MariadbConnection:
         """Open a connection and configure its session."""
-        return await settled(await places.wire_to(access).open(), access)
+        return await configure_session(await topology.new_connection(access).open(), access)
 
     async def is_replica(self, connection: Connection) -> bool:
         """Return whether writes must not go to this server. Members of a Galera cluster all accept writes."""
-        assert isinstance(connection, Wire)
-        return await places.follows(connection)
+        assert isinstance(connection, MariadbConnection)
+        return await topology.is_follower(connection)
 
     async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that accept writes."""
-        return await places.believers(self.access.site, self.access.options)
+        return await topology.find_primaries(self.access.site, self.access.options)
 
     async def use_run_tables(self, connection: Connection, makes: bool) -> None:
         """Select the run's database. In a cluster, also make statements wait for other members' writes, unless an option says otherwise."""
-        assert isinstance(connection, Wire)
-        options, name = self.access.options, schema(self.access.site.run_id)
+        assert isinstance(connection, MariadbConnection)
+        options, name = self.access.options, schema_name(self.access.site.run_id)
         member = await read_member(connection)
         if member is not None and member.can_wait:
             await connection.ask("set session group_replication_consistency = %s", options["group_replication_consistency"].upper())
         if options["wsrep_sync_wait"] is None and is_on((await read_variables(connection, "wsrep_on")).get("wsrep_on")):
-            await connection.ask(f"set session wsrep_sync_wait = {SYNC_WAIT}")
-        if makes and len(await tables.find(connection, name, options["database"])) < len(tables.TABLES):
+            await connection.ask(f"set session wsrep_sync_wait = {DEFAULT_SYNC_WAIT}")
+        if makes and len(await tables.find_tables(connection, name, options["database"])) < len(tables.TABLES):
             if member is None:
-                await tables.make(connection, name, options["database"])
+                await tables.create_tables(connection, name, options["database"])
             else:
                 await self._create_tables_in_group(name)
         database, self.table_prefix = tables.locate(name, options["database"])
@@ -72,8 +72,8 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         primaries = await self.find_primaries()
         if not primaries:
             raise Definite("not sent: no node is the primary")
-        async with places.wire(self.access._replace(node=primaries[0])) as primary_connection:
-            await tables.make(primary_connection, name, self.access.options["database"], locks=True)
+        async with topology.connect(self.access._replace(node=primaries[0])) as primary_connection:
+            await tables.create_tables(primary_connection, name, self.access.options["database"], locks=True)
 
     async def begin(self, whom: str) -> None:
         """Begin a transaction at the session's isolation level."""
@@ -97,7 +97,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
 
         async def body() -> Any:
-            await self.ask_write(TAKE_TURN, f"queue {name}")
+            await self.ask_write(LOCK_QUEUE_SQL, f"queue {name}")
             rows = await self.ask_write(f"select id, value from queued where name = %s order by {order} limit 1", name)
             if rows:
                 await self.ask_write("delete from queued where id = %s", rows[0][0])
@@ -109,7 +109,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         """Remove and return all remaining values of a queue."""
 
         async def body() -> list[Any]:
-            await self.ask_write(TAKE_TURN, f"queue {name}")
+            await self.ask_write(LOCK_QUEUE_SQL, f"queue {name}")
             rows = await self.ask_write("select id, value from queued where name = %s order by id", name)
             if rows:  # by id: a DELETE by name would also remove rows that were inserted since the SELECT
                 await self.ask_write("delete from queued where id in %s", [row[0] for row in rows])
@@ -148,14 +148,14 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         return int((await self.ask_write("insert into ids values ()"))[0][1])
 
 
-async def settled(connection: Wire, access: Access) -> Wire:
+async def configure_session(connection: MariadbConnection, access: Access) -> MariadbConnection:
     """Apply the run's session settings, and return the connection. Raise Definite if the server lacks one of them."""
     settings: dict[str, Any] = {
         "sql_mode": "'STRICT_TRANS_TABLES'",
         "completion_type": "'NO_CHAIN'",  # else COMMIT may begin a transaction, in which single statements stay uncommitted
         "innodb_lock_wait_timeout": max(1, int(0.8 * access.timeout_s)),  # the server gives up first, so that more outcomes are known
         **({"idle_transaction_timeout": max(2, int(2 * access.timeout_s))} if connection.is_mariadb else {}),
-        **{name: access.options[name] for name in SETTINGS if access.options[name] not in ("", None)},
+        **{name: access.options[name] for name in SESSION_OPTIONS if access.options[name] not in ("", None)},
     }
     try:
         await connection.ask(f"set {', '.join(f'session {name} = {value}' for name, value in settings.items())}")

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from splitbrain.harness.errors import Definite
+from splitbrain.harness.core.errors import Definite
 from splitbrain.targets.mariadb.variables import is_on, read_variables
-from splitbrain.targets.mariadb.wire import Wire
+from splitbrain.targets.mariadb.connection import MariadbConnection
 
-MEMBERS = "select member_id = @@server_uuid, member_state from performance_schema.replication_group_members"
-DETECTION_S = 5.0  # before the expel timeout begins: https://dev.mysql.com/doc/refman/8.4/en/group-replication-responses-failure-expel.html
+MEMBERS_SQL = "select member_id = @@server_uuid, member_state from performance_schema.replication_group_members"
+FAILURE_DETECTION_S = 5.0  # before the expel timeout begins: https://dev.mysql.com/doc/refman/8.4/en/group-replication-responses-failure-expel.html
 
 
 class Member(NamedTuple):
@@ -44,7 +44,7 @@ class Member(NamedTuple):
         return f"reaches only {self.reached} of the {self.size} members of its group" if 0 < 2 * self.reached <= self.size else ""
 
 
-async def read_member(connection: Wire) -> Member | None:
+async def read_member(connection: MariadbConnection) -> Member | None:
     """Return the server's view of its group, or None if it is not configured for one."""
     if connection.is_mariadb:
         return None
@@ -53,7 +53,7 @@ async def read_member(connection: Wire) -> Member | None:
     if not settings.get("group_name"):
         return None
     try:
-        rows = await connection.ask(MEMBERS)
+        rows = await connection.ask(MEMBERS_SQL)
         state = next((str(state) for own, state in rows if own), "OFFLINE")
     except Definite as error:
         if not str(error).startswith("1142"):  # 1142: the user may not read the table
@@ -65,7 +65,7 @@ async def read_member(connection: Wire) -> Member | None:
         len(rows),
         sum(each != "UNREACHABLE" for _, each in rows),
         is_on(settings["single_primary_mode"]),
-        DETECTION_S + float(settings.get("member_expel_timeout", 0)),  # MySQL 5.7 has neither this nor the next
+        FAILURE_DETECTION_S + float(settings.get("member_expel_timeout", 0)),  # MySQL 5.7 has neither this nor the next
         int(settings.get("autorejoin_tries", 0)) > 0,
         "consistency" in settings,
     )

@@ -13,14 +13,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.target import Node, Recipe, Service, Site
-from splitbrain.targets.mariadb.wire import PORT
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.targets.mariadb.connection import PORT
 
 RECIPE = Recipe(apt=("mariadb-server",))  # with Galera and rsync
 TOPOLOGIES = ("single", "replica", "galera")
-STATE = "5b117b5a-0000-11f0-8000-000000000001"  # Galera's state id for a new data folder; any UUID will do
-START = """set -e
+INITIAL_STATE_UUID = "5b117b5a-0000-11f0-8000-000000000001"  # Galera's state id for a new data folder; any UUID will do
+START_SCRIPT = """set -e
 data=$1 group=$2 state=$3 follow=$4; shift 4
 PATH=$PATH:/usr/sbin
 command -v mariadbd >/dev/null || { echo "MariaDB is not installed here: apt-get install mariadb-server"; exit 1; }
@@ -52,13 +52,13 @@ fi
 exec "$@"
 """
 # A replica of MariaDB 11.8 verifies TLS by default, which fails with a generated certificate and no password.
-FOLLOW = """change master to master_host='{}', master_port={}, master_user='root', master_use_gtid=slave_pos, master_connect_retry=1, \
+START_REPLICA_SQL = """change master to master_host='{}', master_port={}, master_user='root', master_use_gtid=slave_pos, master_connect_retry=1, \
 master_ssl=0;
 start slave;
 """
 
 
-def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command that initialises the data folder if necessary, and then executes the server."""
     topology, first = options["topology"], site.nodes[0]
     if topology == "single" and len(site.nodes) > 1:
@@ -76,19 +76,19 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     }
     replica_sql = ""
     if topology == "galera":
-        settings |= _galera(node, site)
+        settings |= _build_galera_settings(node, site)
     elif len(site.nodes) > 1:
         settings |= {"server-id": node.index + 1, "log-bin": "log", "sync-binlog": 1, "binlog-format": "ROW", "slave-net-timeout": 4}
         if node.name != first.name:
-            replica_sql = FOLLOW.format(site.address(first), PORT)
+            replica_sql = START_REPLICA_SQL.format(site.address(first), PORT)
             settings |= {"read-only": 1, "skip-slave-start": 1, "init-file": f"{site.data(node)}/follow.sql"}
     flags = [f"--{name}={value}" for name, value in settings.items()]
     group = "galera" if topology == "galera" else ""
-    state = STATE if group and node.name == first.name else ""
-    return Service(["/bin/sh", "-c", START, "mariadb", site.data(node), group, state, replica_sql, *flags])
+    state = INITIAL_STATE_UUID if group and node.name == first.name else ""
+    return Service(["/bin/sh", "-c", START_SCRIPT, "mariadb", site.data(node), group, state, replica_sql, *flags])
 
 
-def _galera(node: Node, site: Site) -> dict[str, Any]:
+def _build_galera_settings(node: Node, site: Site) -> dict[str, Any]:
     """Return a member's Galera settings. Timeouts are shorter than the defaults: a silent member is suspected after 2 s, not 5."""
     provider = {
         "gmcast.listen_addr": f"tcp://{site.listen(node)}:4567",

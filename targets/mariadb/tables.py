@@ -7,22 +7,22 @@ members of a Galera cluster share no locks.
 
 from __future__ import annotations
 
-from splitbrain.harness.errors import Definite
-from splitbrain.targets.sql_client import Connection
+from splitbrain.harness.core.errors import Definite
+from splitbrain.targets.sql.client import Connection
 
 CHARSET = "character set utf8mb4 collate utf8mb4_bin"
-NAME = f"varchar(190) {CHARSET} not null"
+NAME_COLUMN_TYPE = f"varchar(190) {CHARSET} not null"
 TABLES = {
-    "things": f"name {NAME} primary key, value longtext, items longtext",
-    "members": f"name {NAME}, element varchar(500) {CHARSET} not null, primary key (name, element)",
-    "queued": f"id bigint auto_increment primary key, name {NAME}, value longtext not null, key (name, id)",
-    "locks": f"name {NAME} primary key, token bigint not null, held boolean not null",
-    "rows0": f"id bigint primary key, name {NAME}, key (name)",
-    "rows1": f"id bigint primary key, name {NAME}, key (name)",
+    "things": f"name {NAME_COLUMN_TYPE} primary key, value longtext, items longtext",
+    "members": f"name {NAME_COLUMN_TYPE}, element varchar(500) {CHARSET} not null, primary key (name, element)",
+    "queued": f"id bigint auto_increment primary key, name {NAME_COLUMN_TYPE}, value longtext not null, key (name, id)",
+    "locks": f"name {NAME_COLUMN_TYPE} primary key, token bigint not null, held boolean not null",
+    "rows0": f"id bigint primary key, name {NAME_COLUMN_TYPE}, key (name)",
+    "rows1": f"id bigint primary key, name {NAME_COLUMN_TYPE}, key (name)",
     "ids": "id bigint auto_increment primary key",
 }
-EXISTING = "select table_name from information_schema.tables where table_schema = %s"
-LOCK_S = 10
+LIST_TABLES_SQL = "select table_name from information_schema.tables where table_schema = %s"
+LOCK_TIMEOUT_S = 10
 
 
 def locate(name: str, database: str) -> tuple[str, str]:
@@ -35,18 +35,18 @@ def quote(identifier: str) -> str:
     return "`" + identifier.replace("`", "``") + "`"
 
 
-async def find(connection: Connection, name: str, database: str = "") -> list[str]:
+async def find_tables(connection: Connection, name: str, database: str = "") -> list[str]:
     """Return the qualified names of the run's existing tables."""
     run_database, prefix = locate(name, database)
-    existing = {table for (table,) in await connection.ask(EXISTING, run_database)}
+    existing = {table for (table,) in await connection.ask(LIST_TABLES_SQL, run_database)}
     return [f"{quote(run_database)}.{prefix}{table}" for table in TABLES if prefix + table in existing]
 
 
-async def make(connection: Connection, name: str, database: str = "", locks: bool = False) -> None:
+async def create_tables(connection: Connection, name: str, database: str = "", locks: bool = False) -> None:
     """Create the missing tables. With `locks`, take a named lock (which older Galera versions lack) so that only one client does."""
-    if locks and not (await connection.ask("select get_lock(%s, %s)", name, LOCK_S))[0][0]:
+    if locks and not (await connection.ask("select get_lock(%s, %s)", name, LOCK_TIMEOUT_S))[0][0]:
         raise Definite("not sent: another client is still creating the tables")
-    (run_database, prefix), existing = locate(name, database), await find(connection, name, database)
+    (run_database, prefix), existing = locate(name, database), await find_tables(connection, name, database)
     if not database and not existing:
         await connection.ask(f"create database if not exists {name} {CHARSET}")
     for table, columns in TABLES.items():
@@ -56,9 +56,9 @@ async def make(connection: Connection, name: str, database: str = "", locks: boo
         await connection.ask("select release_lock(%s)", name)
 
 
-async def drop(connection: Connection, name: str, database: str = "") -> int:
+async def drop_tables(connection: Connection, name: str, database: str = "") -> int:
     """Drop the run's tables, and return how many were not empty."""
-    tables = await find(connection, name, database)
+    tables = await find_tables(connection, name, database)
     non_empty = [table for table in tables if await connection.ask(f"select 1 from {table} limit 1")]
     if not database:
         await connection.ask(f"drop database if exists {name}")
@@ -67,7 +67,7 @@ async def drop(connection: Connection, name: str, database: str = "") -> int:
     return len(non_empty)
 
 
-async def checksum(connection: Connection, name: str, database: str = "") -> list[int]:
+async def checksum_tables(connection: Connection, name: str, database: str = "") -> list[int]:
     """Return a checksum for each of the run's tables."""
-    tables = await find(connection, name, database)
+    tables = await find_tables(connection, name, database)
     return [row[1] for row in await connection.ask(f"checksum table {', '.join(tables)}")] if tables else []

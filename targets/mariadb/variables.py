@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.targets.sql_client import Connection
+from splitbrain.targets.sql.client import Connection
 
 
 def normalize(value: Any) -> str:

@@ -18,26 +18,26 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.nats.reader import consume, forget, numbers
-from splitbrain.targets.nats.wire import Wire
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.nats.reader import create_push_consumer, delete_consumer, parse_sequence_numbers
+from splitbrain.targets.nats.connection import NatsConnection
 from splitbrain.targets.tls import build_context
 
-CHUNK, BUFFER = 1 << 20, 1 << 21
-ASIDE = (b"PING", b"PONG", b"INFO", b"+OK", b"-ERR")
+READ_CHUNK_BYTES, BUFFER_BYTES = 1 << 20, 1 << 21
+CONTROL_PREFIXES = (b"PING", b"PONG", b"INFO", b"+OK", b"-ERR")
 
 
-class Block(NamedTuple):
+class MessageBatch(NamedTuple):
     """Messages that arrived together: the stream sequence number of the last one, and their values."""
 
     number: int
     values: list[Any]
 
 
-class Bulk:
+class BulkReader:
     """An ordered consumer that is read over its own socket. `connection` is only used to create and delete the consumer."""
 
-    def __init__(self, connection: Wire) -> None:
+    def __init__(self, connection: NatsConnection) -> None:
         self.connection = connection
         self._consumer = self.server = ""  # server: the one that hosts the consumer
         self._reader: asyncio.StreamReader
@@ -45,32 +45,32 @@ class Bulk:
         self._unparsed = b""
         self._received = 0
 
-    async def open(self, stream: str, subject: str, start: int) -> Bulk:
+    async def open(self, stream: str, subject: str, start: int) -> BulkReader:
         """Connect, and start consuming at sequence number `start`."""
         options, inbox = self.connection.options, self.connection.new_inbox()
-        self._reader, self._writer = await asyncio.open_connection(*self.connection.address, limit=BUFFER)
+        self._reader, self._writer = await asyncio.open_connection(*self.connection.address, limit=BUFFER_BYTES)
         await self._reader.readline()  # skip the server's INFO message
         if (context := build_context(options)) is not None:
             await self._writer.start_tls(context)
-        self._writer.write(f"CONNECT {json.dumps(_login(options))}\r\nSUB {inbox} 1\r\nPING\r\n".encode())
+        self._writer.write(f"CONNECT {json.dumps(_build_connect_options(options))}\r\nSUB {inbox} 1\r\nPING\r\n".encode())
         while (line := await self._reader.readline()) != b"PONG\r\n":
             if not line or line.startswith(b"-ERR"):
                 raise Definite(f"not sent: {line.decode().strip() or 'the connection ended'}")
-        self._consumer, self.server = await consume(self.connection, stream, subject, start, inbox)
+        self._consumer, self.server = await create_push_consumer(self.connection, stream, subject, start, inbox)
         return self
 
-    async def next(self, but: str) -> Block:
+    async def next(self, but: str) -> MessageBatch:
         """Wait for at least one message, and return all that have arrived, omitting values whose subject's last token is `but`."""
         header_lines: list[bytes] = []
         while not header_lines:
-            header_lines, values = self._split_messages(await self._reader.read(CHUNK))
-        number, count = numbers(header_lines[-1].split()[3].decode())
+            header_lines, values = self._split_messages(await self._reader.read(READ_CHUNK_BYTES))
+        number, count = parse_sequence_numbers(header_lines[-1].split()[3].decode())
         self._received += len(header_lines)
         if count != self._received:
             raise Definite(f"deliveries before {count} were lost on their way")
         skipped_suffix = f".{but} ".encode()
         kept = [value for head, value in zip(header_lines, values, strict=True) if skipped_suffix not in head]
-        return Block(number, msgspec.json.decode(b"[%b]" % b",".join(kept)))
+        return MessageBatch(number, msgspec.json.decode(b"[%b]" % b",".join(kept)))
 
     def _split_messages(self, data: bytes) -> tuple[list[bytes], list[bytes]]:
         """Return the header lines and payloads of all complete messages, and keep the remainder for the next call."""
@@ -78,12 +78,12 @@ class Bulk:
             raise Indefinite("the connection ended")
         data = self._unparsed + data
         *lines, self._unparsed = data.split(b"\r\n")
-        if any(word in data for word in ASIDE):  # no JSON payload begins like a control line
+        if any(word in data for word in CONTROL_PREFIXES):  # no JSON payload begins like a control line
             if error_line := next((line for line in lines if line.startswith(b"-ERR")), None):
                 raise Indefinite(error_line.decode())
             if b"PING" in lines and self._writer is not None:
                 self._writer.write(b"PONG\r\n")
-            lines = [line for line in lines if not line.startswith(ASIDE)]
+            lines = [line for line in lines if not line.startswith(CONTROL_PREFIXES)]
         # A header whose payload has not arrived yet goes back into the buffer.
         if len(lines) % 2:
             self._unparsed = lines.pop() + b"\r\n" + self._unparsed
@@ -93,10 +93,10 @@ class Bulk:
         """Close the socket and delete the consumer."""
         if self._writer is not None:
             self._writer.close()
-        await forget(self.connection, self._consumer)
+        await delete_consumer(self.connection, self._consumer)
 
 
-def _login(options: Mapping[str, Any]) -> dict[str, Any]:
+def _build_connect_options(options: Mapping[str, Any]) -> dict[str, Any]:
     credentials = {"user": options.get("user"), "pass": options.get("password"), "auth_token": options.get("token")}
     return {
         "verbose": False,

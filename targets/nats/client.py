@@ -13,21 +13,21 @@ import json
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import AckQueue, ErrorTable, Ext
-from splitbrain.harness.errors import Definite
+from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext
+from splitbrain.harness.core.errors import Definite
 from splitbrain.targets.nats.logs import Logs
 from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.nats.sets import Sets
-from splitbrain.targets.nats.streams import token
-from splitbrain.targets.nats.wire import Ended, Refused
+from splitbrain.targets.nats.streams import to_subject_token
+from splitbrain.targets.nats.connection import ConnectionClosed, Refused
 
-CHANGED = (10071, 10164)
+WRONG_LAST_SEQUENCE_CODES = (10071, 10164)
 
 
 class NatsClient(Sets, Queues, Logs):
     """The client of one process, bound to one server."""
 
-    errors: ClassVar[ErrorTable] = ErrorTable((Ended,))
+    errors: ClassVar[ErrorTable] = ErrorTable((ConnectionClosed,))
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {AckQueue: {"dequeue": "receive", "drain": "drain_shared"}}
 
     async def open(self) -> None:
@@ -42,19 +42,19 @@ class NatsClient(Sets, Queues, Logs):
         """Return a register's value, or None if it was never written."""
         if self.access.options["reads"] == "any":
             return await self._read_from_any_replica(key)
-        value, number = await self.read_last_message("values", token(key))
+        value, number = await self.read_last_message("values", to_subject_token(key))
         while self.access.options["reads"] == "confirmed" and not await self._write_if_unchanged(key, value, number):
-            value, number = await self.read_last_message("values", token(key))
+            value, number = await self.read_last_message("values", to_subject_token(key))
         return value
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
         """Write a register."""
-        await self.append_message("values", (token(key),), value)
+        await self.append_message("values", (to_subject_token(key),), value)
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set, using the sequence number of the key's last message. An old value of None means that the key must not exist."""
         while True:
-            value, number = await self.read_last_message("values", token(key))
+            value, number = await self.read_last_message("values", to_subject_token(key))
             if value != old:
                 return False
             if await self._write_if_unchanged(key, new, number):
@@ -63,16 +63,16 @@ class NatsClient(Sets, Queues, Logs):
     async def _write_if_unchanged(self, key: str, value: Any, number: int) -> bool:
         """Write a key if its last message still has this sequence number, and return whether it did."""
         try:
-            await self.append_message("values", (token(key),), value, number)
+            await self.append_message("values", (to_subject_token(key),), value, number)
         except Refused as error:
-            if error.code not in CHANGED:
+            if error.code not in WRONG_LAST_SEQUENCE_CODES:
                 raise
             return False
         return True
 
     async def _read_from_any_replica(self, key: str) -> Any:
         """Return a key's value from any server that has a replica of the bucket."""
-        reply = await self.connection.ask(f"$JS.API.DIRECT.GET.{await self.ensure_stream('values')}.{self.subject('values', token(key))}")
+        reply = await self.connection.ask(f"$JS.API.DIRECT.GET.{await self.ensure_stream('values')}.{self.subject('values', to_subject_token(key))}")
         status = (reply.headers or {}).get("Status")
         if status not in (None, "404"):
             raise Definite(f"refused with status {status}")

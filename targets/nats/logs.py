@@ -12,30 +12,30 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 from urllib.parse import unquote
 
-from splitbrain.harness.capabilities import Ext, Result
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.nats.own import OwnStreams
-from splitbrain.targets.nats.reader import Reader
-from splitbrain.targets.nats.streams import token
-from splitbrain.targets.nats.wire import Ended
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.nats.run_streams import RunStreams
+from splitbrain.targets.nats.reader import StreamReader
+from splitbrain.targets.nats.streams import to_subject_token
+from splitbrain.targets.nats.connection import ConnectionClosed
 
-WAIT_S = 0.05
+GROUP_POLL_WAIT_S = 0.05
 
 
-class Logs(OwnStreams):
+class Logs(RunStreams):
     """A mixin with the capabilities Log and WatchedKeys."""
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)
         self._positions: dict[str, int] = {}  # topic -> sequence number of the last message polled
-        self._readers: dict[str, Reader] = {}
+        self._readers: dict[str, StreamReader] = {}
         self._group = ""  # the consumer group, if this client has subscribed to one
         self._consumed = 0  # how many messages all polls have consumed
 
     async def send(self, topic: str, value: Any, ext: Ext = None) -> int:
         """Append a message, and return its sequence number as the offset."""
-        return await self.append_message("messages", (token(topic),), value)
+        return await self.append_message("messages", (to_subject_token(topic),), value)
 
     async def assign(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Read these topics from now on, each from this client's current position."""
@@ -59,7 +59,7 @@ class Logs(OwnStreams):
         before = self._consumed
         try:
             return await self._poll()
-        except (Definite, Ended) as error:
+        except (Definite, ConnectionClosed) as error:
             if self._consumed == before:
                 raise
             raise Indefinite(str(error)) from error  # messages were consumed and not returned, so this client must not poll again
@@ -71,7 +71,7 @@ class Logs(OwnStreams):
         found = {topic: await self._read_topic(topic, 0) for topic in self._positions}
         if not any(found.values()):
             found = {
-                topic: await self._read_topic(topic, (await self.read_last_message("messages", token(topic)))[1])
+                topic: await self._read_topic(topic, (await self.read_last_message("messages", to_subject_token(topic)))[1])
                 for topic in self._positions
             }
         return {topic: pairs for topic, pairs in found.items() if pairs}
@@ -79,8 +79,8 @@ class Logs(OwnStreams):
     async def _read_topic(self, topic: str, until: int) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived, waiting for all up to sequence number `until`."""
         if topic not in self._readers:
-            location = await self.ensure_stream("messages"), self.subject("messages", token(topic))
-            self._readers[topic] = await Reader(self.connection, *location, self._positions[topic] + 1).open()
+            location = await self.ensure_stream("messages"), self.subject("messages", to_subject_token(topic))
+            self._readers[topic] = await StreamReader(self.connection, *location, self._positions[topic] + 1).open()
         reader, found = self._readers[topic], []
         while reader.has_pending or self._positions[topic] < until:
             self._consumed += 1
@@ -91,7 +91,7 @@ class Logs(OwnStreams):
 
     async def _poll_group(self, topic: str) -> list[list[Any]]:
         """Take and acknowledge one of the group's messages, if there is one. If the acknowledgement is lost, it is redelivered."""
-        message = await self.pull_message(await self.ensure_consumer("messages", topic, self._group), WAIT_S)
+        message = await self.pull_message(await self.ensure_consumer("messages", topic, self._group), GROUP_POLL_WAIT_S)
         if message is None:
             return []
         await self.connection.ask(message.reply)
@@ -100,15 +100,15 @@ class Logs(OwnStreams):
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Any:
         """Write a watched key. Its revision is the message's sequence number."""
-        return Result(None, {"revision": await self.append_message("changes", (token(key),), {"value": value})})
+        return Result(None, {"revision": await self.append_message("changes", (to_subject_token(key),), {"value": value})})
 
     async def delete(self, key: str, ext: Ext = None) -> Any:
         """Delete a watched key by appending a message without a value."""
-        return Result(None, {"revision": await self.append_message("changes", (token(key),), None)})
+        return Result(None, {"revision": await self.append_message("changes", (to_subject_token(key),), None)})
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
         """Yield all changes to keys with this prefix after a revision."""
-        changes = Reader(self.connection, await self.ensure_stream("changes"), self.subject("changes", "*"), from_revision + 1)
+        changes = StreamReader(self.connection, await self.ensure_stream("changes"), self.subject("changes", "*"), from_revision + 1)
         async with contextlib.aclosing(await changes.open()) as reader:
             while True:
                 message = await reader.next()

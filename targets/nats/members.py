@@ -14,11 +14,11 @@ import copy
 import json
 from collections.abc import AsyncIterator, Sequence
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access, Node, Target
-from splitbrain.targets.nats import places
-from splitbrain.targets.nats.start import admin, node_of
-from splitbrain.targets.nats.wire import Wire
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.targets.nats import topology
+from splitbrain.targets.nats.start import admin_login, node_of_server
+from splitbrain.targets.nats.connection import NatsConnection
 
 
 class NatsMembers:
@@ -26,8 +26,8 @@ class NatsMembers:
 
     async def view(self, access: Access) -> Sequence[str] | None:
         """Return the nodes whose server the leader lists as a member."""
-        async with _as_admin(access) as connection:
-            member_nodes = set(map(node_of, await _servers(connection)))
+        async with _connect_as_admin(access) as connection:
+            member_nodes = set(map(node_of_server, await _list_members(connection)))
         return [node.name for node in access.site.nodes if node.name in member_nodes]
 
     async def leave(self, access: Access, node: Node) -> None:
@@ -42,23 +42,23 @@ class NatsMembers:
         return joining
 
     async def _remove(self, access: Access, node: Node) -> None:
-        async with _as_admin(access) as connection:
+        async with _connect_as_admin(access) as connection:
             try:
-                servers = await _servers(connection)
+                servers = await _list_members(connection)
             except Indefinite as error:
                 raise Definite(f"not sent: no leader says who the members are: {error}") from error
             for name in servers:
-                if node_of(name) == node.name:
+                if node_of_server(name) == node.name:
                     await connection.api("SERVER.REMOVE", {"peer": name})
 
 
 @contextlib.asynccontextmanager
-async def _as_admin(access: Access) -> AsyncIterator[Wire]:
-    async with places.wire(access._replace(options={**access.options, **admin(access.site)})) as connection:
+async def _connect_as_admin(access: Access) -> AsyncIterator[NatsConnection]:
+    async with topology.connect(access._replace(options={**access.options, **admin_login(access.site)})) as connection:
         yield connection
 
 
-async def _servers(connection: Wire) -> list[str]:
+async def _list_members(connection: NatsConnection) -> list[str]:
     """Return the server names of all members."""
     response = json.loads((await connection.ask("$SYS.REQ.SERVER.PING.JSZ", b'{"leader_only": true}')).data)
     group = response["data"]["meta_cluster"]

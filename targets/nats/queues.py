@@ -16,53 +16,53 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.capabilities import Ext, Result
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.nats import own
-from splitbrain.targets.nats.own import OwnStreams
-from splitbrain.targets.nats.streams import token
-from splitbrain.targets.nats.wire import Ended
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.nats import run_streams
+from splitbrain.targets.nats.run_streams import RunStreams
+from splitbrain.targets.nats.streams import to_subject_token
+from splitbrain.targets.nats.connection import ConnectionClosed
 
-WAIT_S = 0.1
-PATIENCE = 0.7  # of an operation's timeout; the rest is for the acknowledgement
-MARK = {"mark": True}
-ONE_AT_A_TIME: Mapping[str, Any] = {"called": "single", "most": 1}
-SHARED: Mapping[str, Any] = {"called": "shared"}
+FETCH_WAIT_S = 0.1
+FETCH_TIME_SHARE = 0.7  # of an operation's timeout; the rest is for the acknowledgement
+MARKER = {"mark": True}
+SINGLE_CONSUMER: Mapping[str, Any] = {"called": "single", "most": 1}
+SHARED_CONSUMER: Mapping[str, Any] = {"called": "shared"}
 
 
-class Queues(OwnStreams):
+class Queues(RunStreams):
     """A mixin with the capabilities Queue and AckQueue."""
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
         """Put a value into a queue."""
-        await self.append_message("tasks", (token(name),), value)
+        await self.append_message("tasks", (to_subject_token(name),), value)
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Take and acknowledge the next value. Return None if the queue is empty."""
-        deadline, marker = time.monotonic() + PATIENCE * self.connection.timeout_s, 0
+        deadline, marker = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s, 0
         while True:
             requested_at = time.monotonic()
-            message = await self._fetch(name, ONE_AT_A_TIME, deadline)
+            message = await self._fetch(name, SINGLE_CONSUMER, deadline)
             if message is None:
                 if (
                     marker
-                    and (ack_floor := await self._read_ack_floor(name, ONE_AT_A_TIME)) >= marker
+                    and (ack_floor := await self._read_ack_floor(name, SINGLE_CONSUMER)) >= marker
                     and await self._has_nothing_after(name, ack_floor)
                 ):
                     return None
                 marker = marker or await self._enqueue_marker(name)
                 continue
-            if (value := await self._acknowledge(message, requested_at)) != MARK:
+            if (value := await self._acknowledge(message, requested_at)) != MARKER:
                 return value
             if marker and (ack_floor := message.metadata.sequence.stream) >= marker and await self._has_nothing_after(name, ack_floor):
                 return None
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
         """Return the next value, which is redelivered unless it is acknowledged; None if none is available now."""
-        deadline = time.monotonic() + PATIENCE * self.connection.timeout_s
-        while (message := await self._fetch(name, SHARED, deadline)) is not None:
+        deadline = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s
+        while (message := await self._fetch(name, SHARED_CONSUMER, deadline)) is not None:
             value = json.loads(message.data)
-            if value != MARK:
+            if value != MARKER:
                 return Result(value, {"delivery": message.reply})
             await self._acknowledge(message, time.monotonic())
         return None
@@ -73,15 +73,15 @@ class Queues(OwnStreams):
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values."""
-        return await self._drain(name, ONE_AT_A_TIME)
+        return await self._drain(name, SINGLE_CONSUMER)
 
     async def drain_shared(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all values left after `receive`, including those that other clients did not acknowledge."""
-        return await self._drain(name, SHARED)
+        return await self._drain(name, SHARED_CONSUMER)
 
     async def _drain(self, name: str, consumer: Mapping[str, Any]) -> list[Any]:
         """Enqueue a marker, and take values until everything up to the marker has been acknowledged by some client."""
-        deadline = time.monotonic() + PATIENCE * self.connection.timeout_s
+        deadline = time.monotonic() + FETCH_TIME_SHARE * self.connection.timeout_s
         taken: list[Any] = self.session.setdefault(f"taken from {name}", [])  # acknowledged, but not returned yet
         try:
             marker = await self._enqueue_marker(name)
@@ -89,9 +89,9 @@ class Queues(OwnStreams):
                 requested_at = time.monotonic()
                 if (message := await self._fetch(name, consumer, deadline)) is None:
                     continue
-                if (value := await self._acknowledge(message, requested_at)) != MARK:
+                if (value := await self._acknowledge(message, requested_at)) != MARKER:
                     taken.append(value)
-        except (Definite, Ended) as error:
+        except (Definite, ConnectionClosed) as error:
             if taken:  # the next drain of this thread returns them
                 raise Indefinite(str(error)) from error
             raise
@@ -103,7 +103,7 @@ class Queues(OwnStreams):
         """Return the next message, or None if none arrives now. A timeout is Definite, since unacknowledged messages are redelivered."""
         if time.monotonic() > deadline:
             raise Definite("nothing was delivered in time")
-        return await self.pull_message(await self.ensure_consumer("tasks", name, **consumer), WAIT_S)
+        return await self.pull_message(await self.ensure_consumer("tasks", name, **consumer), FETCH_WAIT_S)
 
     async def _acknowledge(self, message: Any, requested_at: float) -> Any:
         """Acknowledge a message, and return its value.
@@ -114,10 +114,10 @@ class Queues(OwnStreams):
         value = json.loads(message.data)
         try:
             await self.connection.ask(message.reply)
-            if time.monotonic() - requested_at > own.ACK_WAIT_S:
+            if time.monotonic() - requested_at > run_streams.ACK_WAIT_S:
                 raise Indefinite("acknowledged so late that it may have come again")
         except Indefinite as error:
-            if value == MARK:
+            if value == MARKER:
                 raise Definite(str(error)) from error
             raise
         return value
@@ -125,14 +125,14 @@ class Queues(OwnStreams):
     async def _enqueue_marker(self, name: str) -> int:
         """Enqueue a marker, and return its sequence number."""
         try:
-            return await self.append_message("tasks", (token(name),), MARK)
+            return await self.append_message("tasks", (to_subject_token(name),), MARKER)
         except Indefinite as error:  # an extra marker is harmless
             raise Definite(str(error)) from error
 
     async def _has_nothing_after(self, name: str, ack_floor: int) -> bool:
         """Return whether the stream's leader has no message of this queue after the given sequence number."""
         try:
-            return (await self.read_last_message("tasks", token(name)))[1] <= ack_floor
+            return (await self.read_last_message("tasks", to_subject_token(name)))[1] <= ack_floor
         except Indefinite as error:
             raise Definite(str(error)) from error
 

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.nats.wire import SECOND, Wire
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.nats.connection import NS_PER_S, NatsConnection
 
-SHORT = 9  # tokens in a delivery's reply subject; there are more if it includes domain and account
-IDLE_S = 10.0  # the server deletes a consumer that has had no subscriber for this long
+SHORT_REPLY_TOKENS = 9  # tokens in a delivery's reply subject; there are more if it includes domain and account
+CONSUMER_IDLE_TIMEOUT_S = 10.0  # the server deletes a consumer that has had no subscriber for this long
 
 
 class Message(NamedTuple):
@@ -28,7 +28,7 @@ class Message(NamedTuple):
     value: Any
 
 
-async def consume(connection: Wire, stream: str, subject: str, start: int, inbox: str) -> tuple[str, str]:
+async def create_push_consumer(connection: NatsConnection, stream: str, subject: str, start: int, inbox: str) -> tuple[str, str]:
     """Have messages from `start` on delivered to an inbox. Return the consumer as STREAM.CONSUMER, and the server that hosts it."""
     config = {
         "deliver_subject": inbox,
@@ -38,48 +38,48 @@ async def consume(connection: Wire, stream: str, subject: str, start: int, inbox
         "ack_policy": "none",
         "num_replicas": 1,
         "mem_storage": True,
-        "inactive_threshold": round(IDLE_S * SECOND),
+        "inactive_threshold": round(CONSUMER_IDLE_TIMEOUT_S * NS_PER_S),
     }
     created = await connection.api(f"CONSUMER.CREATE.{stream}", {"stream_name": stream, "config": config})
     return f"{stream}.{created['name']}", str(created.get("cluster", {}).get("leader", ""))
 
 
-async def forget(connection: Wire, consumer: str) -> None:
+async def delete_consumer(connection: NatsConnection, consumer: str) -> None:
     """Delete a consumer. If the server does not answer, it deletes the idle consumer later."""
     if consumer:
         with contextlib.suppress(OSError, Definite, Indefinite):
             await connection.api(f"CONSUMER.DELETE.{consumer}")
 
 
-def numbers(reply: str) -> tuple[int, int]:
+def parse_sequence_numbers(reply: str) -> tuple[int, int]:
     """Return the stream sequence number and the consumer's delivery count from a delivery's reply subject."""
     tokens = reply.split(".")  # the library's `metadata` would take as long as everything else together
-    number, count = tokens[5:7] if len(tokens) == SHORT else tokens[7:9]
+    number, count = tokens[5:7] if len(tokens) == SHORT_REPLY_TOKENS else tokens[7:9]
     return int(number), int(count)
 
 
-class Reader:
+class StreamReader:
     """An ordered consumer."""
 
-    def __init__(self, connection: Wire, stream: str, subject: str, start: int = 1) -> None:
+    def __init__(self, connection: NatsConnection, stream: str, subject: str, start: int = 1) -> None:
         self.connection, self.stream, self.subject, self.start = connection, stream, subject, max(1, start)
         self._inbox: asyncio.Queue[Any] = asyncio.Queue()
         self._subscription: Any = None
         self._consumer = self.server = ""  # server: the one that hosts the consumer
         self._received = 0
 
-    async def open(self) -> Reader:
+    async def open(self) -> StreamReader:
         """Subscribe to a new inbox and create the consumer."""
         inbox = self.connection.new_inbox()
         self._subscription = await self.connection.subscribe(inbox, self._inbox.put)
-        self._consumer, self.server = await consume(self.connection, self.stream, self.subject, self.start, inbox)
+        self._consumer, self.server = await create_push_consumer(self.connection, self.stream, self.subject, self.start, inbox)
         return self
 
     async def aclose(self) -> None:
         """Unsubscribe and delete the consumer."""
         with contextlib.suppress(OSError, Definite, Indefinite):
             await self.connection.unsubscribe(self._subscription)
-        await forget(self.connection, self._consumer)
+        await delete_consumer(self.connection, self._consumer)
 
     @property
     def has_pending(self) -> bool:
@@ -89,7 +89,7 @@ class Reader:
     async def next(self) -> Message:
         """Wait for the next message and return it. Raise Definite if a delivery was lost."""
         delivery = await self._inbox.get()
-        number, count = numbers(delivery.reply)
+        number, count = parse_sequence_numbers(delivery.reply)
         self._received += 1
         if count != self._received:
             raise Definite(f"delivery {self._received} was lost on its way")

@@ -13,18 +13,18 @@ import contextlib
 import time
 from typing import Any, NamedTuple
 
-from splitbrain.harness.capabilities import Ext
-from splitbrain.targets.nats.bulk import Bulk
-from splitbrain.targets.nats.own import OwnStreams
-from splitbrain.targets.nats.places import greeted
-from splitbrain.targets.nats.streams import token
+from splitbrain.harness.core.protocols.capabilities import Ext
+from splitbrain.targets.nats.bulk import BulkReader
+from splitbrain.targets.nats.run_streams import RunStreams
+from splitbrain.targets.nats.topology import read_server_info
+from splitbrain.targets.nats.streams import to_subject_token
 
-LAST = "last"  # the last subject token of a marker, which only says how far to read
-TRIES = 8  # to get a consumer on the client's own server
-AT_ONCE_S = 1.0
+MARKER_TOKEN = "last"  # the last subject token of a marker, which only says how far to read
+MAX_PLACEMENT_ATTEMPTS = 8  # to get a consumer on the client's own server
+RESUME_WITHIN_S = 1.0
 
 
-class _Begun(NamedTuple):
+class _PartialRead(NamedTuple):
     """An unfinished read: its server, the last sequence number read, the elements found, and when it stopped."""
 
     server: str
@@ -33,18 +33,18 @@ class _Begun(NamedTuple):
     ended: float
 
 
-class Sets(OwnStreams):
+class Sets(RunStreams):
     """A mixin with the capabilities Set and UniqueIds."""
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element by appending a message."""
-        await self.append_message("messages", (token(name), "element"), element)
+        await self.append_message("messages", (to_subject_token(name), "element"), element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        marker, key = await self.append_message("messages", (token(name), LAST), None), f"read of {name}"
-        partial: _Begun | None = self.session.pop(key, None)
-        if partial is not None and time.monotonic() - partial.ended > AT_ONCE_S:
+        marker, key = await self.append_message("messages", (to_subject_token(name), MARKER_TOKEN), None), f"read of {name}"
+        partial: _PartialRead | None = self.session.pop(key, None)
+        if partial is not None and time.monotonic() - partial.ended > RESUME_WITHIN_S:
             partial = None
         reader = await self._open_local_reader(name, partial.number + 1 if partial else 1)
         if partial is not None and reader.server != partial.server:
@@ -54,19 +54,19 @@ class Sets(OwnStreams):
         async with contextlib.aclosing(reader):
             try:
                 while number < marker:
-                    number, values = await reader.next(but=LAST)
+                    number, values = await reader.next(but=MARKER_TOKEN)
                     found += values
             finally:
                 if number < marker:
-                    self.session[key] = _Begun(reader.server, number, found, time.monotonic())
+                    self.session[key] = _PartialRead(reader.server, number, found, time.monotonic())
         return found
 
-    async def _open_local_reader(self, name: str, start: int) -> Bulk:
+    async def _open_local_reader(self, name: str, start: int) -> BulkReader:
         """Open a reader on the client's own server. JetStream places consumers at random, so retry a few times, then accept any."""
-        own_server, tries = (await greeted(self.access))["server_name"], TRIES
+        own_server, tries = (await read_server_info(self.access))["server_name"], MAX_PLACEMENT_ATTEMPTS
         while True:
-            reader = await Bulk(self.connection).open(
-                await self.ensure_stream("messages"), self.subject("messages", token(name), "*"), start
+            reader = await BulkReader(self.connection).open(
+                await self.ensure_stream("messages"), self.subject("messages", to_subject_token(name), "*"), start
             )
             tries -= 1
             if reader.server in ("", own_server) or not tries:

@@ -15,14 +15,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
-from splitbrain.harness.target import Site
+from splitbrain.harness.core.protocols.target import Site
 from splitbrain.targets.database import serving_nodes
-from splitbrain.targets.nats.wire import Refused, Wire
+from splitbrain.targets.nats.connection import Refused, NatsConnection
 
-OURS = "splitbrain-"  # in the name of every stream that a run creates
-MOST_REPLICAS = 5
-NO_STREAM = 10059
-KINDS: Mapping[str, Mapping[str, Any]] = {
+STREAM_PREFIX = "splitbrain-"  # in the name of every stream that a run creates
+MAX_REPLICAS = 5
+STREAM_NOT_FOUND = 10059
+STREAM_KINDS: Mapping[str, Mapping[str, Any]] = {
     "values": {"max_msgs_per_subject": 1, "discard": "new", "allow_direct": True, "allow_rollup_hdrs": True, "deny_delete": True},
     "messages": {},
     "changes": {},
@@ -30,27 +30,27 @@ KINDS: Mapping[str, Mapping[str, Any]] = {
 }
 
 
-def token(name: str) -> str:
+def to_subject_token(name: str) -> str:
     """Escape a name so that it is a single token of a subject."""
     return quote(name, safe="").replace(".", "%2E") or "%"
 
 
 def stream(run: str, kind: str) -> str:
     """Return the name of a run's stream of this kind. A bucket's name begins with KV_."""
-    return f"KV_{OURS}{run}" if kind == "values" else f"{OURS}{run}-{kind}"
+    return f"KV_{STREAM_PREFIX}{run}" if kind == "values" else f"{STREAM_PREFIX}{run}-{kind}"
 
 
 def subject(run: str, kind: str, *tokens: str) -> str:
     """Return the subject with these tokens in a run's stream of this kind."""
-    return ".".join((f"$KV.{OURS}{run}" if kind == "values" else f"{OURS}{run}.{kind}", *tokens))
+    return ".".join((f"$KV.{STREAM_PREFIX}{run}" if kind == "values" else f"{STREAM_PREFIX}{run}.{kind}", *tokens))
 
 
-def meets_ours(theirs: str) -> bool:
+def overlaps_run_subjects(theirs: str) -> bool:
     """Return whether an existing subject, which may have wildcards, overlaps those of runs; then their streams cannot be created."""
-    return any(_meets(theirs.split("."), subject("1", kind, ">").split(".")) for kind in KINDS)
+    return any(_subjects_overlap(theirs.split("."), subject("1", kind, ">").split(".")) for kind in STREAM_KINDS)
 
 
-def _meets(one: Sequence[str], other: Sequence[str]) -> bool:
+def _subjects_overlap(one: Sequence[str], other: Sequence[str]) -> bool:
     for a, b in zip(one, other, strict=False):
         if ">" in (a, b):
             return True
@@ -59,35 +59,35 @@ def _meets(one: Sequence[str], other: Sequence[str]) -> bool:
     return len(one) == len(other)
 
 
-def run_of(name: str) -> str | None:
+def run_of_stream(name: str) -> str | None:
     """Return the id of the run that a stream belongs to, or None if it belongs to no run."""
     bare = name.removeprefix("KV_")
-    return bare.removeprefix(OURS).partition("-")[0] if bare.startswith(OURS) else None
+    return bare.removeprefix(STREAM_PREFIX).partition("-")[0] if bare.startswith(STREAM_PREFIX) else None
 
 
-def replicas(site: Site, options: Mapping[str, Any]) -> int:
+def count_replicas(site: Site, options: Mapping[str, Any]) -> int:
     """Return the number of servers that keep each stream."""
-    return min(int(options["replicas"]), len(serving_nodes(site)), MOST_REPLICAS)
+    return min(int(options["replicas"]), len(serving_nodes(site)), MAX_REPLICAS)
 
 
-async def make(connection: Wire, site: Site, kind: str) -> None:
+async def ensure_stream(connection: NatsConnection, site: Site, kind: str) -> None:
     """Create the run's stream of this kind unless it exists."""
     name = stream(site.run_id, kind)
     try:
         await connection.api(f"STREAM.INFO.{name}")
     except Refused as error:
-        if error.code != NO_STREAM:
+        if error.code != STREAM_NOT_FOUND:
             raise
         config = {
             "name": name,
             "subjects": [subject(site.run_id, kind, ">")],
             "storage": "file",
-            "num_replicas": replicas(site, connection.options),
+            "num_replicas": count_replicas(site, connection.options),
         }
-        await connection.api(f"STREAM.CREATE.{name}", {**config, **KINDS[kind]})
+        await connection.api(f"STREAM.CREATE.{name}", {**config, **STREAM_KINDS[kind]})
 
 
-async def everything(connection: Wire) -> list[dict[str, Any]]:
+async def list_streams(connection: NatsConnection) -> list[dict[str, Any]]:
     """Return the descriptions of all streams in the account."""
     found: list[dict[str, Any]] = []
     while True:
@@ -97,9 +97,9 @@ async def everything(connection: Wire) -> list[dict[str, Any]]:
             return found
 
 
-async def remove(connection: Wire, run: str) -> int:
+async def delete_run_streams(connection: NatsConnection, run: str) -> int:
     """Delete a run's streams, and return how many had messages."""
-    run_streams = [each for each in await everything(connection) if run_of(each["config"]["name"]) == run]
+    run_streams = [each for each in await list_streams(connection) if run_of_stream(each["config"]["name"]) == run]
     for each in run_streams:
         await connection.api(f"STREAM.DELETE.{each['config']['name']}")
     return sum(each["state"]["messages"] > 0 for each in run_streams)

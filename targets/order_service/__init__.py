@@ -17,17 +17,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Client
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, Promise
-from splitbrain.harness.target import Access, Node, Quorum, Recipe, Service, Site, Target
+from splitbrain.harness.core.protocols.capabilities import Client
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.target import Access, Node, Quorum, Recipe, Service, Site, Target
 from splitbrain.targets.order_service.app.database import RedisError
 from splitbrain.targets.order_service.client import DatabaseClient, OrderClient
-from splitbrain.targets.order_service.patterns import OPTIONS, configured
+from splitbrain.targets.order_service.patterns import OPTIONS, pattern_config
 from splitbrain.targets.quorum_runtime import program_files, start_command
 from splitbrain.targets.quorum_store.client import PORT
 
-NODE = Path(__file__).parent / "app"
+PATTERN_FOLDER = Path(__file__).parent / "app"
 DATABASES = 3
 DATABASE, APPLICATION = "db", "app"
 TIMEOUT_S = 1.0  # timeout of a request; below the default --op-timeout
@@ -59,7 +59,7 @@ class OrderService(Target):
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
-        self.configured = configured(options)
+        self.configured = pattern_config(options)
         self.settle_s = max(4.0, SETTLED_ROUNDS * options["repair"])
 
     def role(self, index: int) -> str:
@@ -72,7 +72,7 @@ class OrderService(Target):
 
     def recipe(self) -> Recipe:
         """Return Debian's Redis (its server is a symlink into redis-tools), Python, and the application's files."""
-        return Recipe(apt=("redis-server", "redis-tools"), python=True, files=program_files(NODE), binaries=("redis-server",))
+        return Recipe(apt=("redis-server", "redis-tools"), python=True, files=program_files(PATTERN_FOLDER), binaries=("redis-server",))
 
     def service(self, node: Node, site: Site) -> Service:
         """Return the service of a database, or of an instance of the application."""

@@ -11,9 +11,9 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import ErrorTable, Ext
-from splitbrain.harness.target import Access
-from splitbrain.targets.order_service.app.database import Command, RedisError, decoded, encoded
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.order_service.app.database import Command, RedisError, read_reply, encode_command
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
 
 
@@ -80,8 +80,8 @@ class DatabaseClient:
     async def ask(self, *commands: Command) -> list[Any]:
         """Send the commands and return their replies. Raise RedisError if one of them is an error."""
         assert self.writer is not None, "open() comes first"
-        self.writer.write(b"".join(map(encoded, commands)))
-        replies = [await asyncio.wait_for(decoded(self.reader), self.access.timeout_s) for _ in commands]
+        self.writer.write(b"".join(map(encode_command, commands)))
+        replies = [await asyncio.wait_for(read_reply(self.reader), self.access.timeout_s) for _ in commands]
         if errors := [reply for reply in replies if isinstance(reply, RedisError)]:
             raise errors[0]
         return replies

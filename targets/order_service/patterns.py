@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 
 Options = Mapping[str, Any]
 Settings = dict[str, Any]
@@ -28,7 +28,7 @@ def _when(option: str, *values: Any) -> Callable[[Options], Settings | None]:
     return lambda opt: {} if opt[option] in values else None
 
 
-def _each(option: str) -> Callable[[Options], Settings | None]:
+def _periodic(option: str) -> Callable[[Options], Settings | None]:
     """Return a settings function that turns the pattern on if the option is a number of seconds above 0."""
     return lambda opt: {"interval": opt[option]} if opt[option] else None
 
@@ -78,13 +78,13 @@ PATTERNS: tuple[Pattern, ...] = (
     Pattern("digests", _when("digests", True)),
     Pattern("hints", lambda opt: {"ttl": opt["hint_ttl"], "sloppy": False} if opt["hints"] else None, ("hint",)),
     Pattern("read_repair", lambda opt: {"how": opt["read_repair"], "chance": 1.0} if opt["read_repair"] != "off" else None),
-    Pattern("full_repair", _each("repair")),
+    Pattern("full_repair", _periodic("repair")),
     Pattern("compaction", _compaction("patient")),
     Pattern("compaction_hasty", _compaction("hasty")),
 )
 
 
-def configured(opt: Options) -> dict[str, Any]:
+def pattern_config(opt: Options) -> dict[str, Any]:
     """Return the application's "patterns" (file -> settings) and "kinds". Raise UsageError for options that do not fit."""
     for name in ("r", "w"):
         if not 1 <= opt[name] <= 3:

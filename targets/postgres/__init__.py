@@ -15,18 +15,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import Promise
-from splitbrain.harness.target import Access, Recipe
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import Promise
+from splitbrain.harness.core.protocols.target import Access, Recipe
 from splitbrain.targets.database import PASSWORD_OPTION, Database
-from splitbrain.targets.postgres import places, recognise, start, survey, tables
+from splitbrain.targets.postgres import topology, detect, start, preflight, tables
 from splitbrain.targets.postgres.client import PostgresClient
 from splitbrain.targets.postgres.promises import PROMISES
-from splitbrain.targets.postgres.wire import PORT, library
-from splitbrain.targets.sql_client import APPENDS, ISOLATION_LEVELS, schema
+from splitbrain.targets.postgres.connection import PORT, load_library as library
+from splitbrain.targets.sql.client import APPENDS_OPTION, ISOLATION_LEVELS, schema_name
 from splitbrain.targets.tls import TLS_OPTIONS
 
-BEHIND = "select pg_wal_lsn_diff(%s, pg_last_wal_replay_lsn())::bigint"
+REPLAY_LAG_SQL = "select pg_wal_lsn_diff(%s, pg_last_wal_replay_lsn())::bigint"
 
 
 class Postgres(Database):
@@ -37,9 +37,9 @@ class Postgres(Database):
     options: ClassVar[Mapping[str, Option]] = {
         "isolation": Option("read-committed", "of all sessions; a run is judged by what it promises", ISOLATION_LEVELS),
         "reads": Option("primary", "any: what only reads goes to the client's own node, where a standby is behind", ("primary", "any")),
-        "appends": APPENDS,
-        "replication": Option("asynchronous", "how the other nodes follow n1", start.REPLICATION),
-        "commit": Option("on", "synchronous_commit: what a commit waits for; mixed: on and off, by turns of the clients", start.COMMITS),
+        "appends": APPENDS_OPTION,
+        "replication": Option("asynchronous", "how the other nodes follow n1", start.REPLICATION_MODES),
+        "commit": Option("on", "synchronous_commit: what a commit waits for; mixed: on and off, by turns of the clients", start.COMMIT_MODES),
         "fsync": Option(True, "false: a power cut may lose everything"),
         "user": Option("", "who logs in; postgres if nothing is said"),
         "password": PASSWORD_OPTION,
@@ -54,10 +54,10 @@ class Postgres(Database):
 
     client_type = PostgresClient
     load_library = staticmethod(library)
-    detect_instance = staticmethod(recognise.recognise)
-    build_service = staticmethod(start.service)
-    inspect_system = staticmethod(survey.survey)
-    find_primaries = staticmethod(places.believers)
+    detect_instance = staticmethod(detect.detect_postgres)
+    build_service = staticmethod(start.build_service)
+    inspect_system = staticmethod(preflight.inspect_postgres)
+    find_primaries = staticmethod(topology.find_primaries)
 
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's package."""
@@ -69,25 +69,25 @@ class Postgres(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the server answers a query and, if it is a standby, is receiving the primary's log."""
-        ((is_ready,),) = await places.ask(access, "select not pg_is_in_recovery() or exists (select from pg_stat_wal_receiver)")
+        ((is_ready,),) = await topology.ask(access, "select not pg_is_in_recovery() or exists (select from pg_stat_wal_receiver)")
         return None if is_ready else "a standby that does not receive what the primary writes"
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has replayed everything that the primary has written so far, else its lag."""
-        primaries = await places.believers(access.site, self.opt)
+        primaries = await topology.find_primaries(access.site, self.opt)
         if not primaries:
             return "no node is the primary"
         if access.node in primaries:
             return None
-        ((position,),) = await places.ask(access._replace(node=primaries[0]), "select pg_current_wal_lsn()::text")
-        ((behind,),) = await places.ask(access, BEHIND, position)
+        ((position,),) = await topology.ask(access._replace(node=primaries[0]), "select pg_current_wal_lsn()::text")
+        ((behind,),) = await topology.ask(access, REPLAY_LAG_SQL, position)
         return None if behind is not None and behind <= 0 else f"{behind} bytes behind the primary"
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports."""
-        return str((await places.ask(access, "show server_version"))[0][0]).split()[0]
+        return str((await topology.ask(access, "show server_version"))[0][0]).split()[0]
 
     async def remove_run(self, access: Access, prefix: str) -> int:
         """Drop the run's tables, and return how many were not empty."""
-        async with places.wire(access) as connection:
-            return await tables.drop(connection, schema(prefix))
+        async with topology.connect(access) as connection:
+            return await tables.drop_tables(connection, schema_name(prefix))

@@ -12,21 +12,21 @@ import json
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Ext
-from splitbrain.harness.target import Access, Node
-from splitbrain.targets.postgres.places import believers, wire_to
-from splitbrain.targets.postgres.tables import LOCK, make, select_schema
-from splitbrain.targets.postgres.wire import Wire
-from splitbrain.targets.sql_client import Connection, SqlClient, schema
-from splitbrain.targets.sql_objects import Rows
+from splitbrain.harness.core.protocols.capabilities import Ext
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.targets.postgres.topology import find_primaries, new_connection
+from splitbrain.targets.postgres.tables import ADVISORY_LOCK_ID, create_tables, select_schema
+from splitbrain.targets.postgres.connection import PostgresConnection
+from splitbrain.targets.sql.client import Connection, SqlClient, schema_name
+from splitbrain.targets.sql.objects import Rows
 
-TAKE = "delete from queued where id = (select id from queued where name = %s order by {} limit 1) returning value"
-TAKE_ALL = "with taken as (delete from queued where name = %s returning *) select value from taken order by id"
-ACQUIRE = """insert into locks as l values (%s, 1, true)
+TAKE_FIRST_SQL = "delete from queued where id = (select id from queued where name = %s order by {} limit 1) returning value"
+TAKE_ALL_SQL = "with taken as (delete from queued where name = %s returning *) select value from taken order by id"
+ACQUIRE_LOCK_SQL = """insert into locks as l values (%s, 1, true)
 on conflict (name) do update set token = l.token + 1, held = true where not l.held returning token"""
 
 
-CLIENTS = itertools.count()  # with commit=mixed, every second client commits asynchronously
+CLIENT_COUNTER = itertools.count()  # with commit=mixed, every second client commits asynchronously
 
 
 class PostgresClient(SqlClient):
@@ -41,11 +41,11 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)
-        self._async_commit = access is not None and access.options.get("commit") == "mixed" and next(CLIENTS) % 2 == 1
+        self._async_commit = access is not None and access.options.get("commit") == "mixed" and next(CLIENT_COUNTER) % 2 == 1
 
-    async def connect(self, access: Access) -> Wire:
+    async def connect(self, access: Access) -> PostgresConnection:
         """Open a connection, and set its timeouts and commit mode."""
-        connection = await wire_to(access).open()
+        connection = await new_connection(access).open()
         timeout_ms = round(800 * access.timeout_s)  # the server gives up before the client does, so that more outcomes are known
         try:
             await connection.ask(
@@ -65,14 +65,14 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
 
     async def find_primaries(self) -> Sequence[Node]:
         """Return the nodes that are not in recovery."""
-        return await believers(self.access.site, self.access.options)
+        return await find_primaries(self.access.site, self.access.options)
 
     async def use_run_tables(self, connection: Connection, makes: bool) -> None:
         """Select the run's tables and the isolation level."""
-        name = schema(self.access.site.run_id)
+        name = schema_name(self.access.site.run_id)
         self.table_prefix = await select_schema(connection, name)
         if makes:
-            await make(connection, name, self.table_prefix)
+            await create_tables(connection, name, self.table_prefix)
         level = self.access.options["isolation"].replace("-", " ")
         if level == "serializable" and not makes and self.own_is_replica:  # a standby has repeatable read at most
             level = "repeatable read"
@@ -92,26 +92,26 @@ on conflict (name) do update set value = (t.value::bigint + excluded.value::bigi
 
     async def take_first(self, name: str, order: str) -> Any:
         """Remove and return a queue's first value in the given SQL order, or None if it is empty."""
-        rows = await self._consume(TAKE.format(order), name)
+        rows = await self._consume(TAKE_FIRST_SQL.format(order), name)
         return json.loads(rows[0][0]) if rows else None
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values of a queue."""
-        return [json.loads(value) for (value,) in await self._consume(TAKE_ALL, name)]
+        return [json.loads(value) for (value,) in await self._consume(TAKE_ALL_SQL, name)]
 
     async def _consume(self, statement: str, name: str) -> Rows:
         """Run a statement as the only consumer of a queue."""
 
         async def body() -> Rows:
             await self.ask_write("set transaction isolation level read committed")  # higher levels take the snapshot before the lock
-            await self.ask_write(f"select pg_advisory_xact_lock({LOCK}, hashtext(%s))", name)
+            await self.ask_write(f"select pg_advisory_xact_lock({ADVISORY_LOCK_ID}, hashtext(%s))", name)
             return await self.ask_write(statement, name)
 
         return list(await self.in_transaction(body))
 
     async def take_lock(self, name: str) -> int | None:
         """Mark the lock's row as held, and return the new fencing token. Return None if it is already held."""
-        rows = await self.ask_write(ACQUIRE, name)
+        rows = await self.ask_write(ACQUIRE_LOCK_SQL, name)
         return rows[0][0] if rows else None
 
     async def increment(self, name: str, ext: Ext = None) -> int:

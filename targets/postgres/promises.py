@@ -5,13 +5,13 @@ The model depends on the isolation level of the run's sessions, and on where the
 
 from __future__ import annotations
 
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.targets.postgres.wire import DOCS
-from splitbrain.targets.sql_client import OVERWRITTEN, READERS
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.targets.postgres.connection import DOCS_URL
+from splitbrain.targets.sql.client import OVERWRITTEN_APPENDS_NOTE, STALE_READ_SUBJECTS
 
-LEVELS, STANDBYS = f"{DOCS}/transaction-iso.html", f"{DOCS}/hot-standby.html"
-ASYNCHRONOUS = f"{DOCS}/wal-async-commit.html"
-UNSYNCED = (
+ISOLATION_LEVELS_URL, HOT_STANDBY_URL = f"{DOCS_URL}/transaction-iso.html", f"{DOCS_URL}/hot-standby.html"
+ASYNC_COMMIT_URL = f"{DOCS_URL}/wal-async-commit.html"
+UNSYNCED_COMMITS_NOTE = (
     "The manual documents that a crash loses commits that did not wait for the disk. A run reports them as invalid, to show what this "
     "option costs; -o commit=on -o fsync=true prevents them."
 )
@@ -19,50 +19,50 @@ PROMISES = (
     Promise(
         "list-append",
         "read-uncommitted",
-        f"{LEVELS}#XACT-READ-COMMITTED",
-        OVERWRITTEN,
+        f"{ISOLATION_LEVELS_URL}#XACT-READ-COMMITTED",
+        OVERWRITTEN_APPENDS_NOTE,
         {"appends": "computed", "isolation": "read-committed"},
     ),
     Promise(
         TRANSACTIONS,
         "serializable",
-        f"{LEVELS}#XACT-SERIALIZABLE",
+        f"{ISOLATION_LEVELS_URL}#XACT-SERIALIZABLE",
         "Committed transactions have the effect of some serial order.",
         {"isolation": "serializable", "reads": "primary"},
     ),
     Promise(
         TRANSACTIONS,
         "snapshot-isolation",
-        f"{STANDBYS}#HOT-STANDBY-CAVEATS",
+        f"{HOT_STANDBY_URL}#HOT-STANDBY-CAVEATS",
         "A standby has no SERIALIZABLE: transactions there use REPEATABLE READ.",
         {"isolation": "serializable"},
     ),
     Promise(
         TRANSACTIONS,
         "snapshot-isolation",
-        f"{LEVELS}#XACT-REPEATABLE-READ",
+        f"{ISOLATION_LEVELS_URL}#XACT-REPEATABLE-READ",
         "REPEATABLE READ is snapshot isolation, which allows write skew.",
         {"isolation": "repeatable-read"},
     ),
     Promise(
         TRANSACTIONS,
         "read-committed",
-        f"{LEVELS}#XACT-READ-COMMITTED",
+        f"{ISOLATION_LEVELS_URL}#XACT-READ-COMMITTED",
         "Each statement sees what was committed before it began: lost updates, read skew and write skew are allowed.",
     ),
     Promise(
-        READERS,
+        STALE_READ_SUBJECTS,
         "eventual-consistency",
-        f"{STANDBYS}#HOT-STANDBY-USERS",
+        f"{HOT_STANDBY_URL}#HOT-STANDBY-USERS",
         "Data on a standby is eventually consistent with the primary.",
         {"reads": "any"},
     ),
-    Promise(OBJECTS, "linearizable", ASYNCHRONOUS, UNSYNCED, {"commit": ("off", "mixed")}, waived=True),
-    Promise(OBJECTS, "linearizable", ASYNCHRONOUS, UNSYNCED, {"fsync": False}, waived=True),
+    Promise(OBJECTS, "linearizable", ASYNC_COMMIT_URL, UNSYNCED_COMMITS_NOTE, {"commit": ("off", "mixed")}, waived=True),
+    Promise(OBJECTS, "linearizable", ASYNC_COMMIT_URL, UNSYNCED_COMMITS_NOTE, {"fsync": False}, waived=True),
     Promise(
         OBJECTS,
         "linearizable",
-        f"{LEVELS}#XACT-READ-COMMITTED",
+        f"{ISOLATION_LEVELS_URL}#XACT-READ-COMMITTED",
         "A single statement on the primary sees all that was committed before it began, and writers of a row wait for each other. "
         "The manual allows a failover to an asynchronous standby to lose commits; a run still reports that as invalid.",
     ),

@@ -13,13 +13,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.target import Node, Recipe, Service, Site
-from splitbrain.targets.postgres.wire import PORT
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.targets.postgres.connection import PORT
 
 RECIPE = Recipe(apt=("postgresql-15",))
-REPLICATION = ("asynchronous", "synchronous")
-COMMITS = ("on", "remote_apply", "local", "off", "mixed")
-START = """set -e
+REPLICATION_MODES = ("asynchronous", "synchronous")
+COMMIT_MODES = ("on", "remote_apply", "local", "off", "mixed")
+START_SCRIPT = """set -e
 data=$1 primary=$2 others=$3; shift 3
 for bin in /usr/lib/postgresql/*/bin; do :; done
 [ -x "$bin/postgres" ] || { echo "PostgreSQL is not installed here: apt-get install postgresql"; exit 1; }
@@ -54,7 +54,7 @@ exec $as "$bin/postgres" -D "$data/db" "$@"
 """
 
 
-def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command that initialises the data folder if necessary, and then executes the server."""
     first = site.nodes[0]
     settings = {
@@ -77,4 +77,4 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     primary_address = "" if node.name == first.name else site.address(first)
     others = " ".join(site.address(other) for other in site.nodes if other.name != node.name)
     flags = [word for name, value in settings.items() for word in ("-c", f"{name}={value}")]
-    return Service(["/bin/sh", "-c", START, "postgres", site.data(node), primary_address, others, *flags])
+    return Service(["/bin/sh", "-c", START_SCRIPT, "postgres", site.data(node), primary_address, others, *flags])

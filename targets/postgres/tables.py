@@ -7,11 +7,11 @@ same schema at once would conflict.
 
 from __future__ import annotations
 
-from splitbrain.targets.sql_client import Connection
+from splitbrain.targets.sql.client import Connection
 
-LOCK = 0x5B11
-NAMES = ("things", "members", "queued", "locks", "rows0", "rows1")
-TABLES = """
+ADVISORY_LOCK_ID = 0x5B11
+TABLE_NAMES = ("things", "members", "queued", "locks", "rows0", "rows1")
+CREATE_TABLES_SQL = """
 create table {0}things (name text primary key, value text, items text);
 create table {0}members (name text, element text, primary key (name, element));
 create table {0}queued (id bigserial primary key, name text not null, value text not null);
@@ -24,7 +24,7 @@ create sequence {0}ids;
 """
 MAY_CREATE_SCHEMA = "has_database_privilege(current_database(), 'CREATE')"
 MAY_CREATE_TABLES = "coalesce(has_schema_privilege(current_schema(), 'CREATE'), false)"
-THERE = "select to_regclass(%s) is not null"
+RELATION_EXISTS_SQL = "select to_regclass(%s) is not null"
 
 
 async def select_schema(connection: Connection, name: str) -> str:
@@ -34,25 +34,25 @@ async def select_schema(connection: Connection, name: str) -> str:
     return f"{name}_"
 
 
-async def make(connection: Connection, name: str, prefix: str = "") -> None:
+async def create_tables(connection: Connection, name: str, prefix: str = "") -> None:
     """Create the tables unless they exist, and also their schema if they have no prefix."""
     qualifier = prefix or f"{name}."
-    if (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
+    if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
         return
-    await connection.ask("select pg_advisory_lock(%s)", LOCK)
+    await connection.ask("select pg_advisory_lock(%s)", ADVISORY_LOCK_ID)
     try:
-        if not (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
-            await connection.ask(("" if prefix else f"create schema {name};") + TABLES.format(qualifier))  # one message is one transaction
+        if not (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
+            await connection.ask(("" if prefix else f"create schema {name};") + CREATE_TABLES_SQL.format(qualifier))  # one message is one transaction
     finally:
-        await connection.ask("select pg_advisory_unlock(%s)", LOCK)
+        await connection.ask("select pg_advisory_unlock(%s)", ADVISORY_LOCK_ID)
 
 
-async def drop(connection: Connection, name: str) -> int:
+async def drop_tables(connection: Connection, name: str) -> int:
     """Drop the run's tables, and return how many were not empty."""
     non_empty = 0
     for qualifier in (f"{name}.", f"{name}_"):
-        if (await connection.ask(THERE, f"{qualifier}ids"))[0][0]:
-            non_empty += len([table for table in NAMES if await connection.ask(f"select 1 from {qualifier}{table} limit 1")])
-            drop_prefixed_sql = f"drop table {', '.join(qualifier + table for table in NAMES)}; drop sequence {qualifier}ids"
+        if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
+            non_empty += len([table for table in TABLE_NAMES if await connection.ask(f"select 1 from {qualifier}{table} limit 1")])
+            drop_prefixed_sql = f"drop table {', '.join(qualifier + table for table in TABLE_NAMES)}; drop sequence {qualifier}ids"
             await connection.ask(f"drop schema {name} cascade" if qualifier.endswith(".") else drop_prefixed_sql)
     return non_empty

@@ -13,13 +13,13 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.target import Access, Target
-from splitbrain.targets.program.client import ProgramClient, client_for
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.targets.program.client import ProgramClient, build_client_class
 
-TRY_S = 4.0  # shorter than the run's timeout for a call of `ready`
+OPEN_TIMEOUT_S = 4.0  # shorter than the run's timeout for a call of `ready`
 
 
 class Program(Target):
@@ -54,14 +54,14 @@ class Program(Target):
                 raise UsageError("the client program is missing", way_out="--client ./client; docs/any-language.md says what it must do")
             if not self.opt["port"]:
                 raise UsageError("the port of the system is missing", way_out="-o port=6379, say")
-            self._client = client_for(str(self.opt["client"]))
+            self._client = build_client_class(str(self.opt["client"]))
         return self._client
 
     async def ready(self, access: Access) -> str | None:
         """Return None if the program can connect to the node, else the reason."""
         client = self.client_class()(access)
         try:
-            await asyncio.wait_for(client.open(), TRY_S)
+            await asyncio.wait_for(client.open(), OPEN_TIMEOUT_S)
         except TimeoutError:
             return f"{client.program} has not answered `open`{client.format_startup_stderr()}"
         except Exception as error:  # any error that the program reports

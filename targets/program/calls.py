@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-OFFER_S = 3600.0
+OFFER_DURATION_S = 3600.0
 
 
-class Around(NamedTuple):
+class CallContext(NamedTuple):
     """The values of the placeholders {name} and {other}, and the previous call's answer (`last`)."""
 
     name: str
@@ -21,11 +21,11 @@ class Around(NamedTuple):
     last: Any
 
 
-class Right(NamedTuple):
+class Expectation(NamedTuple):
     """An expected answer: its description (`words`) and its predicate (`holds`). If `late`, the call may be repeated until it holds."""
 
     words: str
-    holds: Callable[[Any, Around], bool]
+    holds: Callable[[Any, CallContext], bool]
     late: bool = False
 
 
@@ -41,9 +41,9 @@ class Call(NamedTuple):
     token: str = ""
 
 
-ANY = Right("anything", lambda answer, _: True)
-YES = Right("true, or a token", lambda answer, _: answer is not False)
-WRITES = (
+ANY = Expectation("anything", lambda answer, _: True)
+ACQUIRED = Expectation("true, or a token", lambda answer, _: answer is not False)
+WRITE_METHODS = (
     "write",
     "add",
     "enqueue",
@@ -60,40 +60,40 @@ WRITES = (
 )
 
 
-def balances(first: int, second: int) -> Right:
+def expect_balances(first: int, second: int) -> Expectation:
     """Expect these balances for the two accounts. An account that was never used may be omitted."""
 
-    def matches(answer: Any, context: Around) -> bool:
+    def matches(answer: Any, context: CallContext) -> bool:
         return [answer.get(context.name, 0), answer.get(context.other, 0)] == [first, second]
 
-    return Right(f"an object with the balances {first} and {second}", matches)
+    return Expectation(f"an object with the balances {first} and {second}", matches)
 
 
-def polled(answer: Any, around: Around) -> bool:
+def has_polled_value(answer: Any, around: CallContext) -> bool:
     """Return whether a poll returned exactly one record for the topic, with the value 5."""
     return [value for _, value in answer.get(around.name, [])] == [5]
 
 
-REGISTER = [Call("read", ["{name}"], None), Call("write", ["{name}", 5], ANY), Call("read", ["{name}"], 5)]
-SET = [Call("elements", ["{name}"], []), Call("add", ["{name}", 5], ANY), Call("elements", ["{name}"], [5])]
-QUEUE = [
+REGISTER_CALLS = [Call("read", ["{name}"], None), Call("write", ["{name}", 5], ANY), Call("read", ["{name}"], 5)]
+SET_CALLS = [Call("elements", ["{name}"], []), Call("add", ["{name}", 5], ANY), Call("elements", ["{name}"], [5])]
+QUEUE_CALLS = [
     Call("dequeue", ["{name}"], None),
     Call("enqueue", ["{name}", 5], ANY),
     Call("dequeue", ["{name}"], 5),
     Call("enqueue", ["{other}", 6], ANY),
     Call("drain", ["{other}"], [6]),
 ]
-LOCK = [Call("acquire", ["{name}"], YES), Call("release", ["{name}"], ANY)]
-LOG = [
+LOCK_CALLS = [Call("acquire", ["{name}"], ACQUIRED), Call("release", ["{name}"], ANY)]
+LOG_CALLS = [
     Call("assign", [["{name}"]], ANY),
-    Call("send", ["{name}", 5], Right("an offset", lambda answer, _: type(answer) is int)),
-    Call("poll", [], Right("the topic with [[offset, 5]]", polled, late=True)),
+    Call("send", ["{name}", 5], Expectation("an offset", lambda answer, _: type(answer) is int)),
+    Call("poll", [], Expectation("the topic with [[offset, 5]]", has_polled_value, late=True)),
     Call("seek", ["{name}", 0], ANY),
-    Call("poll", [], Right("the topic with [[offset, 5]] again", polled, late=True)),
+    Call("poll", [], Expectation("the topic with [[offset, 5]] again", has_polled_value, late=True)),
     Call("subscribe", [["{other}"], {"group": "{other}"}], ANY),
 ]
 CALLS: Mapping[str, list[Call]] = {
-    "Register": REGISTER,
+    "Register": REGISTER_CALLS,
     "CasRegister": [
         Call("write", ["{name}", 5], ANY),
         Call("cas", ["{name}", 4, 6], False),
@@ -106,21 +106,21 @@ CALLS: Mapping[str, list[Call]] = {
         Call("rw_txn", [[["r", "{name}", None]]], [["r", "{name}", 5]]),
     ],
     "Bank": [
-        Call("balances", [["{name}", "{other}"]], balances(0, 0)),
+        Call("balances", [["{name}", "{other}"]], expect_balances(0, 0)),
         Call("transfer", ["{name}", "{other}", 5], ANY),
-        Call("balances", [["{name}", "{other}"]], balances(-5, 5)),
+        Call("balances", [["{name}", "{other}"]], expect_balances(-5, 5)),
     ],
     "PredicateInserts": [Call("insert_if_none", ["{name}", 0, 1], True), Call("insert_if_none", ["{name}", 1, 2], False)],
-    "Set": SET,
-    "RemovableSet": [*SET, Call("remove", ["{name}", 5], ANY), Call("elements", ["{name}"], [])],
+    "Set": SET_CALLS,
+    "RemovableSet": [*SET_CALLS, Call("remove", ["{name}", 5], ANY), Call("elements", ["{name}"], [])],
     "ElementSet": [
         Call("contains", ["{name}", 5], False),
         Call("add", ["{name}", 5], ANY),
         Call("contains", ["{name}", 5], True),
-        Call("remove", ["{name}", 5], Right("true, or null", lambda answer, _: answer is not False)),
+        Call("remove", ["{name}", 5], Expectation("true, or null", lambda answer, _: answer is not False)),
         Call("contains", ["{name}", 5], False),
     ],
-    "Queue": QUEUE,
+    "Queue": QUEUE_CALLS,
     "AckQueue": [
         Call("enqueue", ["{name}", 5], ANY),
         Call("dequeue", ["{name}"], 5),
@@ -151,30 +151,30 @@ CALLS: Mapping[str, list[Call]] = {
         Call("increment", ["{name}"], 2),
         Call("current", ["{name}"], 2),
     ],
-    "Lock": LOCK,
-    "LeasedLock": [Call("acquire", ["{name}"], YES), Call("holds", ["{name}"], True), Call("release", ["{name}"], ANY)],
+    "Lock": LOCK_CALLS,
+    "LeasedLock": [Call("acquire", ["{name}"], ACQUIRED), Call("holds", ["{name}"], True), Call("release", ["{name}"], ANY)],
     "GuardedLock": [
-        Call("acquire", ["{name}"], YES),
+        Call("acquire", ["{name}"], ACQUIRED),
         Call("use", ["{name}"], 1),
         Call("use", ["{name}"], 2),
         Call("release", ["{name}"], ANY),
     ],
-    "Log": LOG,
+    "Log": LOG_CALLS,
     "TransactionalLog": [
-        *LOG,
-        Call("log_txn", [[["send", "{name}", 5]]], Right('[["send", the topic, [offset, 5]]]', lambda answer, _: answer[0][2][1] == 5)),
+        *LOG_CALLS,
+        Call("log_txn", [[["send", "{name}", 5]]], Expectation('[["send", the topic, [offset, 5]]]', lambda answer, _: answer[0][2][1] == 5)),
     ],
     "UniqueIds": [
         Call("next_id", [], ANY),
-        Call("next_id", [], Right("another id than before", lambda answer, context: answer != context.last)),
+        Call("next_id", [], Expectation("another id than before", lambda answer, context: answer != context.last)),
     ],
     "Echo": [Call("echo", ["{name}"], "{name}")],
     "Orders": [
-        Call("offer", ["{name}", 1, time.time() + OFFER_S], ANY),
+        Call("offer", ["{name}", 1, time.time() + OFFER_DURATION_S], ANY),
         Call("order", ["{name}", "{other}"], ANY),
         Call("change", ["{name}", "{other}", "a"], ANY),
-        Call("orders", [["{name}"]], Right("an object with the offer", lambda answer, context: context.name in answer)),
+        Call("orders", [["{name}"]], Expectation("an object with the offer", lambda answer, context: context.name in answer)),
     ],
     "Replica": [Call("dump", ["{name}"], {})],
-    "ReplicatedRegister": [*REGISTER, Call("dump", ["{name}"], Right("an object with one key", lambda answer, _: len(answer) == 1))],
+    "ReplicatedRegister": [*REGISTER_CALLS, Call("dump", ["{name}"], Expectation("an object with one key", lambda answer, _: len(answer) == 1))],
 }

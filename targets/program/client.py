@@ -15,33 +15,33 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.capabilities import CAPABILITIES, ErrorTable, Result, methods
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.target import Access
-from splitbrain.harness.words import printable
-from splitbrain.targets.program.process import LONGEST, SAID, Process, first_answer
+from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHARS, ClientProcess, run_one_request
 
-DESCRIBE_S, START_S, FIRST = 10.0, 30.0, 1
-STREAMS = ("Watch", "WatchedKeys", "InteractiveTransactions")  # they need more than a request and an answer
-DESCRIBE = '{"id":1,"do":"describe"}'
-PAGE = "docs/any-language.md"
+DESCRIBE_TIMEOUT_S, START_TIMEOUT_S, FIRST_REQUEST_ID = 10.0, 30.0, 1
+UNSUPPORTED_CAPABILITIES = ("Watch", "WatchedKeys", "InteractiveTransactions")  # they need more than a request and an answer
+DESCRIBE_REQUEST = '{"id":1,"do":"describe"}'
+DOCS_PAGE = "docs/any-language.md"
 
 
-class _Opening:
+class _StartingProgram:
     """A program that is starting and connecting. If its operation times out first, the next client of the same node takes it over."""
 
     def __init__(self, program: str, open_fields: Mapping[str, Any]) -> None:
-        self.process: Process | None = None
+        self.process: ClientProcess | None = None
         self.task = asyncio.ensure_future(self._open(program, open_fields))
         self.task.add_done_callback(lambda task: task.cancelled() or task.exception())  # retrieve the exception, since nobody may await it
 
-    async def _open(self, program: str, open_fields: Mapping[str, Any]) -> Process:
-        self.process = await Process.start(program)
+    async def _open(self, program: str, open_fields: Mapping[str, Any]) -> ClientProcess:
+        self.process = await ClientProcess.start(program)
         try:
-            await asyncio.wait_for(_ask(program, self.process, FIRST, "open", open_fields), START_S)
+            await asyncio.wait_for(_send_request(program, self.process, FIRST_REQUEST_ID, "open", open_fields), START_TIMEOUT_S)
         except TimeoutError as error:
             await self.process.kill()
-            raise Indefinite(f"{program} did not answer `open` within {START_S:g} s{self.process.stderr_note}") from error
+            raise Indefinite(f"{program} did not answer `open` within {START_TIMEOUT_S:g} s{self.process.stderr_note}") from error
         except BaseException:
             await self.process.kill()
             raise
@@ -56,16 +56,16 @@ class ProgramClient:
 
     errors: ClassVar[ErrorTable] = ErrorTable(())
     program: ClassVar[str]
-    starting: ClassVar[dict[str, list[_Opening]]]
+    starting: ClassVar[dict[str, list[_StartingProgram]]]
 
     def __init__(self, access: Access) -> None:
-        self.access, self.request_id = access, FIRST
-        self.process: Process | None = None
+        self.access, self.request_id = access, FIRST_REQUEST_ID
+        self.process: ClientProcess | None = None
 
     async def open(self) -> None:
         """Start the program, and let it connect."""
         waiting = self.starting.setdefault(self.access.node.name, [])
-        opening = waiting.pop(0) if waiting else _Opening(self.program, self._build_open_request())
+        opening = waiting.pop(0) if waiting else _StartingProgram(self.program, self._build_open_request())
         try:
             self.process = await asyncio.shield(opening.task)
         except asyncio.CancelledError:
@@ -90,26 +90,26 @@ class ProgramClient:
         """Send a request and return the answer's value. Raise Definite or Indefinite if the program reports a failure."""
         assert self.process is not None
         self.request_id += 1
-        return await _ask(self.program, self.process, self.request_id, do, fields)
+        return await _send_request(self.program, self.process, self.request_id, do, fields)
 
 
-async def _ask(program: str, process: Process, number: int, do: str, fields: Mapping[str, Any]) -> Any:
+async def _send_request(program: str, process: ClientProcess, number: int, do: str, fields: Mapping[str, Any]) -> Any:
     try:
         line = await process.answer(msgspec.json.encode({"id": number, "do": do, **fields}, enc_hook=str))
     except ValueError as error:
-        raise Indefinite(f"{program} answered with a line of more than {LONGEST >> 20} MB{process.stderr_note}") from error
+        raise Indefinite(f"{program} answered with a line of more than {MAX_ANSWER_BYTES >> 20} MB{process.stderr_note}") from error
     if not line:
         raise Indefinite(f"{program} ended without an answer{process.stderr_note}")
-    return read_answer(line, number, program)
+    return parse_answer(line, number, program)
 
 
-def read_answer(line: bytes, number: int, program: str) -> Any:
+def parse_answer(line: bytes, number: int, program: str) -> Any:
     """Return the value of an answer line. Raise Definite for `fail`, and Indefinite for `info` or a malformed answer."""
     try:
         answer = msgspec.json.decode(line, type=dict[str, Any])
     except msgspec.MsgspecError as error:
-        shown = printable(line.decode(errors="replace").strip())[:SAID]
-        raise Indefinite(f"{program} answered no JSON object ({shown}); logs belong on stderr: {PAGE}") from error
+        shown = escape_line(line.decode(errors="replace").strip())[:MAX_QUOTED_CHARS]
+        raise Indefinite(f"{program} answered no JSON object ({shown}); logs belong on stderr: {DOCS_PAGE}") from error
     if answer.get("id") != number:
         raise Indefinite(f"{program} answered request {answer.get('id')!r}, not {number}")
     if "fail" in answer:
@@ -119,14 +119,14 @@ def read_answer(line: bytes, number: int, program: str) -> Any:
     return Result(answer["ok"], answer["ext"]) if "ext" in answer else answer["ok"]
 
 
-def client_for(program: str) -> type[ProgramClient]:
+def build_client_class(program: str) -> type[ProgramClient]:
     """Return a client class with the methods of the capabilities that the program declares. Raise UsageError if it declares none."""
-    capabilities = described(program)
+    capabilities = query_capabilities(program)
     body: dict[str, Any] = {"program": program, "starting": {}, "capability_methods": {}}
     for name in capabilities:
         capability = CAPABILITIES[name]
         renamed = {method: f"{name}_{method}" for method in methods(capability)}  # two capabilities may have methods of one name
-        body |= {own_name: _method(name, method, getattr(capability, method)) for method, own_name in renamed.items()}
+        body |= {own_name: _build_method(name, method, getattr(capability, method)) for method, own_name in renamed.items()}
         body["capability_methods"][capability] = renamed
         for base in capability.__mro__[1:-2]:  # the capabilities that it extends
             if base in CAPABILITIES.values():
@@ -134,7 +134,7 @@ def client_for(program: str) -> type[ProgramClient]:
     return type("ProgramClient", (ProgramClient,), body)
 
 
-def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
+def _build_method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
     """Return a method that sends its arguments to the program, under the parameter names of the capability's method."""
     names = [name for name in inspect.signature(signature).parameters if name not in ("self", "ext")]
 
@@ -147,26 +147,26 @@ def _method(capability: str, method: str, signature: Any) -> Callable[..., Any]:
     return call
 
 
-def described(program: str) -> list[str]:
+def query_capabilities(program: str) -> list[str]:
     """Send `describe` to the program, and return the capabilities that it declares. Raise UsageError for any other answer."""
-    hint = f"{PAGE} describes the lines. What it answers: echo '{DESCRIBE}' | {program}"
+    hint = f"{DOCS_PAGE} describes the lines. What it answers: echo '{DESCRIBE_REQUEST}' | {program}"
     try:
-        line, stderr_note = first_answer(program, DESCRIBE.encode(), DESCRIBE_S)
+        line, stderr_note = run_one_request(program, DESCRIBE_REQUEST.encode(), DESCRIBE_TIMEOUT_S)
     except OSError as error:
         hint = f"chmod +x {program}; a script needs its first line, such as #!/usr/bin/env node" if os.path.isfile(program) else hint
         raise UsageError(f"{program} cannot be started: {error.strerror}", way_out=hint) from error
     if not line:
-        raise UsageError(f"{program} did not answer `describe` within {DESCRIBE_S:g} s{stderr_note}", way_out=hint)
+        raise UsageError(f"{program} did not answer `describe` within {DESCRIBE_TIMEOUT_S:g} s{stderr_note}", way_out=hint)
     try:
-        declared = read_answer(line, 1, program)
+        declared = parse_answer(line, 1, program)
     except (Definite, Indefinite) as error:
         raise UsageError(f"{error}{stderr_note}", way_out=hint) from error
-    if not isinstance(declared, list) or not declared or (unknown := [name for name in declared if not _known(name)]):
-        known = ", ".join(name for name in CAPABILITIES if _known(name))
+    if not isinstance(declared, list) or not declared or (unknown := [name for name in declared if not _is_supported(name)]):
+        known = ", ".join(name for name in CAPABILITIES if _is_supported(name))
         what = f"an unknown capability {unknown[0]!r}" if isinstance(declared, list) and declared else "no list of capabilities"
         raise UsageError(f"{program} named {what}", way_out=f"there are: {known}")
     return [str(name) for name in declared]
 
 
-def _known(name: Any) -> bool:
-    return isinstance(name, str) and name in CAPABILITIES and name not in STREAMS
+def _is_supported(name: Any) -> bool:
+    return isinstance(name, str) and name in CAPABILITIES and name not in UNSUPPORTED_CAPABILITIES

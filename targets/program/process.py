@@ -16,15 +16,15 @@ import subprocess
 import time
 from typing import IO
 
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.util.formatting import escape_line
 
-LONGEST, SAID = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
-FIRST_LINE = 1 << 16
-END_S, LAST_WORDS_S = 0.5, 0.3
-WATCHED = '{ read -r _ <"/dev/fd/$0"; kill -9 0; } </dev/null >/dev/null 2>&1 & exec "$@"'
+MAX_ANSWER_BYTES, MAX_QUOTED_CHARS = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
+MAX_FIRST_LINE_BYTES = 1 << 16
+EXIT_WAIT_S, STDERR_WAIT_S = 0.5, 0.3
+WATCHDOG_SCRIPT = '{ read -r _ <"/dev/fd/$0"; kill -9 0; } </dev/null >/dev/null 2>&1 & exec "$@"'
 
 
-class Process:
+class ClientProcess:
     """A running client program."""
 
     def __init__(self, process: asyncio.subprocess.Process, lifeline: int) -> None:
@@ -32,14 +32,14 @@ class Process:
         self._stderr_task = asyncio.ensure_future(self._collect_stderr())
 
     @classmethod
-    async def start(cls, program: str) -> Process:
+    async def start(cls, program: str) -> ClientProcess:
         """Start the program in a new process group, with its watchdog."""
         pipe = subprocess.PIPE
         lifeline, watchdog_end = os.pipe()[::-1]
         try:
-            command = ("/bin/sh", "-c", WATCHED, str(watchdog_end), program)
+            command = ("/bin/sh", "-c", WATCHDOG_SCRIPT, str(watchdog_end), program)
             child = await asyncio.create_subprocess_exec(
-                *command, stdin=pipe, stdout=pipe, stderr=pipe, limit=LONGEST, start_new_session=True, pass_fds=(watchdog_end,)
+                *command, stdin=pipe, stdout=pipe, stderr=pipe, limit=MAX_ANSWER_BYTES, start_new_session=True, pass_fds=(watchdog_end,)
             )
         except BaseException:
             os.close(lifeline)
@@ -51,7 +51,7 @@ class Process:
     @property
     def stderr_note(self) -> str:
         """Its last stderr output, as a suffix for an error message."""
-        return quoted(self._stderr)
+        return format_stderr(self._stderr)
 
     async def answer(self, request: bytes) -> bytes:
         """Send a request, and return the next output line, or b"" if it has exited. Raise ValueError if the line is too long."""
@@ -62,14 +62,14 @@ class Process:
             await self.process.stdin.drain()
             line = await self.process.stdout.readline()
         if not line:  # it has exited, but its last stderr output may still be in the pipe
-            await asyncio.wait({self._stderr_task}, timeout=END_S)
+            await asyncio.wait({self._stderr_task}, timeout=EXIT_WAIT_S)
         return line
 
     async def stop(self) -> bool:
         """Close its stdin, wait half a second, and kill what is left. Return whether it exited by itself."""
         assert self.process.stdin is not None
         self.process.stdin.close()
-        await asyncio.wait({asyncio.ensure_future(self.process.wait())}, timeout=END_S)
+        await asyncio.wait({asyncio.ensure_future(self.process.wait())}, timeout=EXIT_WAIT_S)
         exited = self.process.returncode is not None
         await self.kill()
         return exited
@@ -86,13 +86,13 @@ class Process:
     async def _collect_stderr(self) -> None:
         assert self.process.stderr is not None
         while data := await self.process.stderr.read(1 << 16):
-            self._stderr = (self._stderr + data)[-2 * SAID :]
+            self._stderr = (self._stderr + data)[-2 * MAX_QUOTED_CHARS :]
 
 
-def quoted(stderr: bytes) -> str:
+def format_stderr(stderr: bytes) -> str:
     """Return the end of a program's stderr as a suffix for an error message, or "" if it is empty."""
-    text = " ".join(printable(line.strip()) for line in stderr.decode(errors="replace").splitlines() if line.strip())
-    return f"; it said last: {text[-SAID:]}" if text else ""
+    text = " ".join(escape_line(line.strip()) for line in stderr.decode(errors="replace").splitlines() if line.strip())
+    return f"; it said last: {text[-MAX_QUOTED_CHARS:]}" if text else ""
 
 
 def kill_group(leader: int) -> None:
@@ -101,7 +101,7 @@ def kill_group(leader: int) -> None:
         os.killpg(leader, signal.SIGKILL)
 
 
-def first_answer(program: str, request: bytes, limit_s: float) -> tuple[bytes, str]:
+def run_one_request(program: str, request: bytes, limit_s: float) -> tuple[bytes, str]:
     """Run a program for one request. Return its first line (b"" if none came in time) and its formatted stderr.
 
     Raise OSError if it cannot be started.
@@ -113,13 +113,13 @@ def first_answer(program: str, request: bytes, limit_s: float) -> tuple[bytes, s
             with contextlib.suppress(BrokenPipeError):
                 process.stdin.write(request + b"\n")
                 process.stdin.close()
-            out, err = _read(process.stdout, process.stderr, limit_s)
+            out, err = _read_first_line(process.stdout, process.stderr, limit_s)
         finally:
             kill_group(process.pid)
-    return out, quoted(err)
+    return out, format_stderr(err)
 
 
-def _read(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, bytes]:
+def _read_first_line(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, bytes]:
     """Return the first line of stdout, and the end of what was written to stderr until shortly after it."""
     out, err, deadline = b"", b"", time.monotonic() + limit_s
     with selectors.DefaultSelector() as ready:
@@ -131,11 +131,11 @@ def _read(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tuple[bytes, 
                 if not data:
                     ready.unregister(key.fileobj)
                 elif key.fileobj is stderr:
-                    err = (err + data)[-2 * SAID :]
+                    err = (err + data)[-2 * MAX_QUOTED_CHARS :]
                 else:
                     out += data
-            if b"\n" in out or len(out) > FIRST_LINE:
-                deadline = min(deadline, time.monotonic() + LAST_WORDS_S)
+            if b"\n" in out or len(out) > MAX_FIRST_LINE_BYTES:
+                deadline = min(deadline, time.monotonic() + STDERR_WAIT_S)
                 if stdout in {key.fileobj for key in ready.get_map().values()}:
                     ready.unregister(stdout)
     return out.partition(b"\n")[0], err

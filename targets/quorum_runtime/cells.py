@@ -68,7 +68,7 @@ class Cells:
         if (
             getattr(module, "INTERNAL", False)
             or not isinstance(key, str)
-            or not _alike(module.EMPTY, state)
+            or not _has_shape(module.EMPTY, state)
             or module.join(module.EMPTY, state) != module.join(state, state)
         ):
             raise TypeError(f"not a valid state of kind {kind}")
@@ -123,13 +123,13 @@ class Cells:
             callback(kind, key)
 
 
-def same(one: Any, other: Any) -> bool:
+def same_json(one: Any, other: Any) -> bool:
     """Return True if two values are the same JSON. Python's == would treat 1, 1.0 and True as equal."""
     return json.dumps(one, sort_keys=True) == json.dumps(other, sort_keys=True)
 
 
-def _alike(empty: Any, state: Any) -> bool:
+def _has_shape(empty: Any, state: Any) -> bool:
     """Return True if a state has the shape of the kind's EMPTY. Lists are compared entry by entry, and None matches anything."""
     if isinstance(empty, list):
-        return isinstance(state, list) and len(state) == len(empty) and all(map(_alike, empty, state))
+        return isinstance(state, list) and len(state) == len(empty) and all(map(_has_shape, empty, state))
     return empty is None or type(state) is type(empty)

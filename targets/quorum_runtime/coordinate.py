@@ -20,13 +20,13 @@ from typing import Any
 
 from .cells import Cells
 from .levels import Plan
-from .quorum import Asking, Failure, NoQuorum, Replicas
+from .quorum import QuorumRequest, Failure, NoQuorum, Replicas
 
 BeforeWriting = Callable[[str, str, Any, float], Awaitable[None]]
-WhileWriting = Callable[[Asking, Plan, str, str, Any, float], None]
-AfterWriting = Callable[[Asking, Plan, str, str, Any], Awaitable[None]]
-Held = Callable[[Any], dict[str, Any]]
-AfterReading = Callable[[Asking, Plan, str, Held, float], Awaitable[None]]
+WhileWriting = Callable[[QuorumRequest, Plan, str, str, Any, float], None]
+AfterWriting = Callable[[QuorumRequest, Plan, str, str, Any], Awaitable[None]]
+CellsOfAnswer = Callable[[Any], dict[str, Any]]
+AfterReading = Callable[[QuorumRequest, Plan, str, CellsOfAnswer, float], Awaitable[None]]
 
 
 class Coordinator:
@@ -62,7 +62,7 @@ class Coordinator:
         """Return all cells under a prefix, each merged from the first r replicas. They must be stored on the same nodes."""
         return await self._read(plan, kind, {"op": "scan", "kind": kind, "prefix": prefix}, lambda answer: dict(answer["states"]), deadline)
 
-    async def _read(self, plan: Plan, kind: str, request: dict[str, Any], held: Held, deadline: float) -> dict[str, Any]:
+    async def _read(self, plan: Plan, kind: str, request: dict[str, Any], held: CellsOfAnswer, deadline: float) -> dict[str, Any]:
         asking = self.replicas.ask(plan.names, request, deadline)
         try:
             answers = await asking.enough(plan.r)

@@ -26,7 +26,7 @@ LOG = "log"
 MANIFEST = "manifest"
 
 
-class Damaged(Exception):
+class CorruptData(Exception):
     """Raised if the stored data is damaged in a way that a crash does not explain, so acknowledged data may be lost."""
 
 
@@ -42,7 +42,7 @@ class Log:
     def recover(self) -> tuple[int, int]:
         """Open the log and apply its entries. Return their number, and the bytes of a torn tail that were removed. Raise CorruptData."""
         if any(name == MANIFEST or name.startswith(f"{LOG}.") for name in self.disk.names()):
-            raise Damaged(f"{self.disk.folder} has more than one log: it was written with compaction, and needs compaction=on")
+            raise CorruptData(f"{self.disk.folder} has more than one log: it was written with compaction, and needs compaction=on")
         self.disk.append(self.name, b"")
         found = self.replay(self.name)
         self.disk.sync(self.name)
@@ -65,19 +65,19 @@ class Log:
         torn = len(data) - good
         if torn:
             if any(read_line(line) is not None for line in data[good:].split(b"\n")[1:]):
-                raise Damaged(f"{self.disk.folder}/{name}: the line at byte {good} is damaged, but intact lines follow")
+                raise CorruptData(f"{self.disk.folder}/{name}: the line at byte {good} is damaged, but intact lines follow")
             self.disk.cut(name, good)
             self.disk.sync(name)
         return entries, torn
 
     def append_now(self, entry: Entry) -> None:
         """Append one entry durably and apply it, before the node serves."""
-        self._write(line_of([entry]))
+        self._write(encode_line([entry]))
         self.apply(entry)
 
     async def append(self, *entries: Entry) -> None:
         """Return when the entries are on disk and applied, atomically. If the wait is cancelled, they stay in the log, as after a crash."""
-        texts = [text_of(entry) for entry in entries]  # encode here, so that an invalid entry fails alone, not with all others in its line
+        texts = [encode_entries(entry) for entry in entries]  # encode here, so that an invalid entry fails alone, not with all others in its line
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.waiting += [(entry, text, future) for entry, text in zip(entries, texts)]
         if self.flusher is None or self.flusher.done():
@@ -93,7 +93,7 @@ class Log:
         while self.waiting:
             batch, self.waiting = self.waiting, []
             try:
-                await asyncio.get_running_loop().run_in_executor(None, self._write, sealed(f"[{','.join(text for _, text, _ in batch)}]"))
+                await asyncio.get_running_loop().run_in_executor(None, self._write, add_checksum(f"[{','.join(text for _, text, _ in batch)}]"))
             except OSError as error:  # after a failed sync the state on disk is unknown, so the node must stop
                 print(f"the log {self.disk.folder}/{self.name} cannot be written: {error}", file=sys.stderr, flush=True)
                 os._exit(1)
@@ -112,17 +112,17 @@ class Log:
             self.disk.sync(self.name)
 
 
-def text_of(entries: Any) -> str:
+def encode_entries(entries: Any) -> str:
     """Encode one or several entries as JSON. Raise ValueError, RecursionError or TypeError if that is impossible."""
     return json.dumps(entries, separators=(",", ":"))
 
 
-def line_of(entries: list[Entry]) -> bytes:
+def encode_line(entries: list[Entry]) -> bytes:
     """Encode entries as a log line."""
-    return sealed(text_of(entries))
+    return add_checksum(encode_entries(entries))
 
 
-def sealed(text: str) -> bytes:
+def add_checksum(text: str) -> bytes:
     """Return a log line: the text, prefixed with its checksum."""
     data = text.encode()
     return b"%08x %s\n" % (zlib.crc32(data), data)

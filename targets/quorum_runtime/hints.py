@@ -22,11 +22,11 @@ from typing import Any
 from .levels import Plan
 from .node import Message, Node
 from .peer import Unreachable
-from .quorum import Asking
+from .quorum import QuorumRequest
 
-SUSPECT_S = 0.25  # after this time another node stands in for a silent replica
-HAND_EVERY_S = 0.25
-HAND_LIMIT_S = 1.0
+STAND_IN_AFTER_S = 0.25  # after this time another node stands in for a silent replica
+HANDOFF_INTERVAL_S = 0.25
+HANDOFF_TIMEOUT_S = 1.0
 FIELDS = ("to", "kind", "key", "state")  # of a hint, in the order of its JSON text
 
 
@@ -35,20 +35,20 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     hints: dict[str, dict[str, Any]] = {}  # text of (to, kind, key, state) -> the hint with the time when it was written
     ttl = float(settings["ttl"])
 
-    async def hint_missing_replicas(asking: Asking, plan: Plan, kind: str, key: str, state: Any) -> None:
+    async def hint_missing_replicas(asking: QuorumRequest, plan: Plan, kind: str, key: str, state: Any) -> None:
         answers = await asking.all()
         for name in plan.names:
             if name != node.name and not any(who == name or who.endswith(f" for {name}") for who in answers):
                 await store_hint({"to": name, "kind": kind, "key": key, "state": state})
 
-    def stand_in(asking: Asking, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
+    def stand_in(asking: QuorumRequest, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
         others = iter(plan.rest)  # in ring order
         for name in plan.names:
             hint = {"op": "hint", "to": name, "kind": kind, "key": key, "state": state}
             asking.tasks[f"stand-in for {name}"] = node.replicas.start(write_to_stand_in(asking.tasks[name], others, hint, deadline))
 
     async def write_to_stand_in(replica: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
-        await asyncio.wait({replica}, timeout=min(SUSPECT_S, max(0.0, deadline - time.monotonic())))
+        await asyncio.wait({replica}, timeout=min(STAND_IN_AFTER_S, max(0.0, deadline - time.monotonic())))
         answered = replica.done() and replica.result() is not None
         other = None if answered else next(others, None)
         if other is None:
@@ -84,7 +84,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             else:
                 message = {"op": "join", "kind": hint["kind"], "key": hint["key"], "state": hint["state"]}
                 try:
-                    answer = await node.replicas.once(name, message, HAND_LIMIT_S)
+                    answer = await node.replicas.once(name, message, HANDOFF_TIMEOUT_S)
                 except Unreachable:
                     return  # still unreachable: the other hints would also time out
                 if "error" in answer:
@@ -98,5 +98,5 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.coordinator.while_writing.append(stand_in)
     node.peer_ops["hint"] = receive_hint
     node.background.append(load_hints)
-    node.rounds["hints"] = (lambda: HAND_EVERY_S, deliver_all)
+    node.rounds["hints"] = (lambda: HANDOFF_INTERVAL_S, deliver_all)
     node.status["hints"] = lambda: len(hints)

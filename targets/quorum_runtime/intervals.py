@@ -36,7 +36,7 @@ class Interval(NamedTuple):
         return f"{(self.low + self.high) / 2:+.3f} s (give or take {self.width() / 2:.3f} s)"
 
 
-def meeting(intervals: list[Interval], need: int) -> Interval | None:
+def agreed_interval(intervals: list[Interval], need: int) -> Interval | None:
     """Return the span from the first to the last point that lies in at least `need` of the intervals, or None if there is none."""
     edges = sorted([(one.low, 0) for one in intervals] + [(one.high, 1) for one in intervals])  # starts before ends
     depth, shared = 0, []

@@ -37,9 +37,9 @@ class Levels:
 
     def plan(self, key: str, message: dict[str, Any]) -> Plan:
         """Return the plan for a request, from its own n, r, w or level, or else the cluster's. Raise a definite Failure if invalid."""
-        order = self.ring.order(place_of(key))
+        order = self.ring.order(partition_key(key))
         n = message.get("n", self.n)
-        if not (_whole(n) and 1 <= n <= len(order)):
+        if not (_is_integer(n) and 1 <= n <= len(order)):
             raise self.refusal(f"n={n!r:.20} with {len(order)} nodes")
         names, rest = order[:n], order[n:]
         level = message.get("level")
@@ -47,30 +47,30 @@ class Levels:
             names = [self.me] if self.me in names else names[:1]
             return Plan(names, [], 1, 1)
         if level is not None:
-            r = w = number_of(level, n)
+            r = w = replicas_for_level(level, n)
             if not 1 <= r <= n:
                 raise self.refusal(f"level {level!r:.20} with {n} replicas; levels are {', '.join(LEVELS)}")
             return Plan(names, rest, r, w)
         r, w = message.get("r", self.r), message.get("w", self.w)
-        if not (_whole(r) and _whole(w) and 1 <= r <= n and 1 <= w <= n):
+        if not (_is_integer(r) and _is_integer(w) and 1 <= r <= n and 1 <= w <= n):
             raise self.refusal(f"n={n}, r={r!r:.20}, w={w!r:.20} with {len(order)} nodes")
         return Plan(names, rest, r, w)
 
 
-def number_of(level: str, n: int) -> int:
+def replicas_for_level(level: str, n: int) -> int:
     """Return how many of n replicas a level waits for, or 0 for LOCAL or an unknown level."""
     return NUMBERS.get(level) or {"QUORUM": majority(n), "ALL": n}.get(level, 0)
 
 
-def place_of(key: str) -> str:
+def partition_key(key: str) -> str:
     """Return the part of a key that selects its nodes. The elements of one set (name, NUL, element) are thus stored together."""
     return key.split("\0", 1)[0]
 
 
-def held_by(ring: Ring, key: str, n: int) -> list[str]:
+def nodes_for_key(ring: Ring, key: str, n: int) -> list[str]:
     """Return the n nodes that hold a key."""
-    return ring.order(place_of(key))[:n]
+    return ring.order(partition_key(key))[:n]
 
 
-def _whole(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)

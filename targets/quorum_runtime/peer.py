@@ -14,8 +14,8 @@ from collections.abc import Callable
 from typing import Any
 
 LINE_LIMIT = 1 << 26  # a whole set is sent in one line
-CONNECT_S = 0.3
-AGAIN_S = 0.1  # pause between two attempts to connect
+CONNECT_TIMEOUT_S = 0.3
+RECONNECT_DELAY_S = 0.1  # pause between two attempts to connect
 
 
 class Unreachable(Exception):
@@ -86,9 +86,9 @@ class Peer:
         await asyncio.wait({self.connecting}, timeout=timeout_s)
 
     async def _connect(self) -> None:
-        await asyncio.sleep(max(0.0, self.failed + AGAIN_S - time.monotonic()))
+        await asyncio.sleep(max(0.0, self.failed + RECONNECT_DELAY_S - time.monotonic()))
         opening = asyncio.ensure_future(asyncio.open_connection(self.host, self.port, limit=LINE_LIMIT))
-        done, _ = await asyncio.wait({opening}, timeout=CONNECT_S)
+        done, _ = await asyncio.wait({opening}, timeout=CONNECT_TIMEOUT_S)
         if not done or opening.exception() is not None:
             opening.cancel()
             self.failed = time.monotonic()

@@ -14,8 +14,8 @@ from typing import Any
 
 from .peer import Peer, Unreachable
 
-TRY_S = 0.4  # timeout of one try; then a retry, on a new connection if the replica was silent
-PAUSE_S = 0.05
+ATTEMPT_TIMEOUT_S = 0.4  # timeout of one try; then a retry, on a new connection if the replica was silent
+RETRY_DELAY_S = 0.05
 
 Answers = dict[str, Any]  # name of a replica -> its answer
 Reach = Callable[[str, dict[str, Any], float], Awaitable[dict[str, Any] | None]]  # (name, message, deadline): the answer, or None
@@ -34,7 +34,7 @@ class Failure(Exception):
         self.definite = definite
 
 
-class Asking:
+class QuorumRequest:
     """A pending request to several replicas. It continues after enough have answered, until the deadline."""
 
     def __init__(self, tasks: dict[str, asyncio.Task[Any]], deadline: float) -> None:
@@ -77,9 +77,9 @@ class Replicas:
         self.reach: Reach = self._until_answered
         self.once: Once = self._once
 
-    def ask(self, names: list[str], message: dict[str, Any], deadline: float) -> Asking:
+    def ask(self, names: list[str], message: dict[str, Any], deadline: float) -> QuorumRequest:
         """Send a request to these replicas at once."""
-        return Asking({name: self.start(self.reach(name, message, deadline)) for name in names}, deadline)
+        return QuorumRequest({name: self.start(self.reach(name, message, deadline)) for name in names}, deadline)
 
     def start(self, work: Any) -> asyncio.Task[Any]:
         """Start a task and keep a reference until it ends."""
@@ -98,10 +98,10 @@ class Replicas:
             return await self.local(message)
         while (left := deadline - time.monotonic()) > 0:
             with contextlib.suppress(Unreachable):
-                answer = await self.peers[name].ask(message, min(TRY_S, left))
+                answer = await self.peers[name].ask(message, min(ATTEMPT_TIMEOUT_S, left))
                 if "error" not in answer:
                     return answer
-            await asyncio.sleep(min(PAUSE_S, max(0.0, deadline - time.monotonic())))
+            await asyncio.sleep(min(RETRY_DELAY_S, max(0.0, deadline - time.monotonic())))
         return None
 
 

@@ -17,19 +17,19 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from .coordinate import Held
+from .coordinate import CellsOfAnswer
 from .levels import Plan
 from .node import Node
-from .quorum import Answers, Asking, Failure, NoQuorum
+from .quorum import Answers, QuorumRequest, Failure, NoQuorum
 
-REPAIR_S = 1.0
+REPAIR_TIMEOUT_S = 1.0
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Repair after reads. The settings are {"how": "blocking" | "background", "chance": 0..1}."""
     coordinator, blocking, chance = node.coordinator, settings["how"] == "blocking", float(settings["chance"])
 
-    def stale_groups(kind: str, answers: Answers, held: Held) -> Iterator[tuple[list[str], dict[str, Any]]]:
+    def stale_groups(kind: str, answers: Answers, held: CellsOfAnswer) -> Iterator[tuple[list[str], dict[str, Any]]]:
         """Yield (stale replicas, key -> merged state) for each group of replicas that are behind on the same keys."""
         cells, empty = {name: held(answer) for name, answer in answers.items()}, node.cells.kinds[kind].EMPTY
         missed: dict[tuple[str, ...], dict[str, Any]] = {}
@@ -38,7 +38,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 missed.setdefault(stale, {})[key] = state
         yield from ((list(stale), states) for stale, states in missed.items())
 
-    async def wait(asking: Asking, plan: Plan, kind: str, held: Held, deadline: float) -> None:
+    async def wait(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
         try:
             answers = await asking.enough(max(plan.r, plan.w))
             asking.stop()
@@ -49,21 +49,21 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         except NoQuorum as error:
             raise Failure(f"read, but not repaired: {error}", definite=True) from None
 
-    def repair(kind: str, states: dict[str, Any], names: list[str], deadline: float) -> Asking:
+    def repair(kind: str, states: dict[str, Any], names: list[str], deadline: float) -> QuorumRequest:
         node.count("read repairs", len(states))
         if len(states) > 1:  # a single cell is sent as a normal write, which also works for other databases
             return node.replicas.ask(names, {"op": "join all", "kind": kind, "states": states}, deadline)
         ((key, state),) = states.items()
         return node.replicas.ask(names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
 
-    async def later(asking: Asking, plan: Plan, kind: str, held: Held, deadline: float) -> None:
+    async def later(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
         if random.random() >= chance:
             asking.stop()
             return
         node.replicas.start(repair_in_background(asking, kind, held))
 
-    async def repair_in_background(asking: Asking, kind: str, held: Held) -> None:
+    async def repair_in_background(asking: QuorumRequest, kind: str, held: CellsOfAnswer) -> None:
         for stale, states in stale_groups(kind, await asking.all(), held):
-            repair(kind, states, stale, time.monotonic() + REPAIR_S)
+            repair(kind, states, stale, time.monotonic() + REPAIR_TIMEOUT_S)
 
     coordinator.after_reading.append(wait if blocking else later)

@@ -20,14 +20,14 @@ class Ring:
 
     def __init__(self, names: list[str], points: int = POINTS) -> None:
         self.names = list(names)
-        self._points = sorted((_place(f"{name}/{i}"), name) for name in names for i in range(points))
+        self._points = sorted((_ring_position(f"{name}/{i}"), name) for name in names for i in range(points))
 
     def order(self, key: str) -> list[str]:
         """Return all nodes in ring order from the key's position. The first N hold it, and the others can stand in."""
-        start = bisect.bisect(self._points, (_place(key), ""))
+        start = bisect.bisect(self._points, (_ring_position(key), ""))
         around = (self._points[(start + i) % len(self._points)][1] for i in range(len(self._points)))
         return list(dict.fromkeys(around))
 
 
-def _place(text: str) -> int:
+def _ring_position(text: str) -> int:
     return int.from_bytes(hashlib.blake2b(text.encode(errors="surrogatepass"), digest_size=8).digest(), "big")  # for lone surrogates

@@ -33,10 +33,10 @@ from .node import Message, Node
 from .peer import LINE_LIMIT
 from .quorum import Failure, NoQuorum
 
-STATUS_S = 0.8
+STATUS_TIMEOUT_S = 0.8
 REQUEST_LIMIT = 1 << 20  # so that sets and logs of many values still fit into a line between nodes
-DEEPEST = 100  # Python parses about 900 levels, but fewer during recovery, so a deeper value could be logged yet unreadable
-SHOWN = 200  # characters of an invalid request that the log shows
+MAX_NESTING = 100  # Python parses about 900 levels, but fewer during recovery, so a deeper value could be logged yet unreadable
+MAX_CHARS_SHOWN = 200  # characters of an invalid request that the log shows
 
 
 class Server:
@@ -81,25 +81,25 @@ class Server:
             pass  # the other side closed the connection
         finally:
             with contextlib.suppress(OSError, asyncio.TimeoutError):
-                await asyncio.wait_for(writer.drain(), STATUS_S)
+                await asyncio.wait_for(writer.drain(), STATUS_TIMEOUT_S)
             writer.close()
 
     def _message(self, line: bytes, writer: asyncio.StreamWriter) -> Message | None:
         """Parse and validate a request. Return None if it was refused."""
         try:
-            message = json.loads(line, parse_constant=_no_number)
+            message = json.loads(line, parse_constant=_reject_constant)
         except (ValueError, RecursionError):
-            self._refuse(writer, None, f"this is not JSON: {line[:SHOWN]!r}")
+            self._refuse(writer, None, f"this is not JSON: {line[:MAX_CHARS_SHOWN]!r}")
             return None
         number, op = (message.get("id"), message.get("op")) if isinstance(message, dict) else (None, None)
         if not isinstance(op, str):
-            why = f'this is not a request, {{"id", "op", ..}}: {line[:SHOWN]!r}'
+            why = f'this is not a request, {{"id", "op", ..}}: {line[:MAX_CHARS_SHOWN]!r}'
         elif op not in self.node.client_ops and op not in self.node.peer_ops:
-            why = f"unknown op {op[:SHOWN]!r}"
+            why = f"unknown op {op[:MAX_CHARS_SHOWN]!r}"
         elif message.get("cluster", None if op in self.node.peer_ops else self.config["cluster"]) != self.config["cluster"]:
-            why = f"{op!r} is for nodes of cluster {self.config['cluster']}, not of {message.get('cluster')!r:.{SHOWN}}"
-        elif line.count(b"[") + line.count(b"{") > DEEPEST and _deeper(message, DEEPEST):
-            why = f"a request has more than {DEEPEST} nested levels"
+            why = f"{op!r} is for nodes of cluster {self.config['cluster']}, not of {message.get('cluster')!r:.{MAX_CHARS_SHOWN}}"
+        elif line.count(b"[") + line.count(b"{") > MAX_NESTING and _is_deeper_than(message, MAX_NESTING):
+            why = f"a request has more than {MAX_NESTING} nested levels"
         elif op not in self.node.peer_ops and len(line) > REQUEST_LIMIT:
             why = f"a request has {len(line)} bytes, the limit is {REQUEST_LIMIT}"
         else:
@@ -124,7 +124,7 @@ class Server:
             answer = {"error": str(failure), "definite": failure.definite}
         except Exception as error:
             # a missing or invalid field, or a bug: it is unknown whether the request had an effect
-            answer = {"error": f"{type(error).__name__}: {error} in {str(message)[:SHOWN]}", "definite": False}
+            answer = {"error": f"{type(error).__name__}: {error} in {str(message)[:MAX_CHARS_SHOWN]}", "definite": False}
             self.node.log(answer["error"])
         _send(writer, {"id": message.get("id"), **extra_fields, **answer})
 
@@ -146,7 +146,7 @@ class Server:
         files = sorted(name.rpartition(".")[2] for name in sys.modules if name.startswith(f"{__package__}."))
         fields = {"messages": messages, "ops": ops, "files": files, "counts": dict(node.counts)}
         fields.update((name, show()) for name, show in node.status.items())
-        asking = node.replicas.ask(list(config["peers"]), {"op": "ping"}, time.monotonic() + STATUS_S)
+        asking = node.replicas.ask(list(config["peers"]), {"op": "ping"}, time.monotonic() + STATUS_TIMEOUT_S)
         try:
             # with fewer replicas than nodes, a quorum of every key's replicas must be reachable
             await asking.enough(len(config["peers"]) - config["n"] + max(config["r"], config["w"]))
@@ -157,11 +157,11 @@ class Server:
         return {"ready": True, "says": f"epoch {node.cells.epoch}", **fields}
 
 
-def _no_number(text: str) -> None:
+def _reject_constant(text: str) -> None:
     raise ValueError(f"{text} is no JSON")
 
 
-def _deeper(value: Any, depth: int) -> bool:
+def _is_deeper_than(value: Any, depth: int) -> bool:
     """Return True if the value has more than `depth` levels of nested lists and objects."""
     layer = [value]
     for _ in range(depth):
@@ -185,7 +185,7 @@ def _keep_alive(writer: asyncio.StreamWriter) -> None:
             sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), seconds)
 
 
-def _alone(folder: str) -> None:
+def _lock_data_folder(folder: str) -> None:
     """Wait until no other process uses this folder. A starting node would remove the files of another one's running compaction."""
     lock = os.open(folder, os.O_RDONLY)  # locked until the process ends
     try:
@@ -200,7 +200,7 @@ def main(path: str) -> None:
     with open(path, encoding="utf-8") as file:
         config = json.load(file)
     os.makedirs(config["data"], exist_ok=True)
-    _alone(config["data"])
+    _lock_data_folder(config["data"])
     try:
         asyncio.run(Server(config).run())
     except KeyboardInterrupt:

@@ -18,19 +18,19 @@ from functools import cache
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, Promise
-from splitbrain.harness.target import Access, Node, Quorum, Recipe, Service, Site, Target
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.target import Access, Node, Quorum, Recipe, Service, Site, Target
 from splitbrain.targets.quorum_runtime import program_files, start_command
-from splitbrain.targets.quorum_runtime.levels import held_by, number_of
+from splitbrain.targets.quorum_runtime.levels import nodes_for_key, replicas_for_level
 from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
-from splitbrain.targets.quorum_store.patterns import client_of, configured
+from splitbrain.targets.quorum_store.patterns import select_client, pattern_config
 from splitbrain.targets.quorum_store.patterns import options as pattern_options
 
 SETTLED_ROUNDS = 6  # number of full repairs after which every difference has been repaired
-NODE = Path(__file__).parent / "node"
+PATTERN_FOLDER = Path(__file__).parent / "node"
 LEVELS = ("", "LOCAL", "ONE", "TWO", "THREE", "QUORUM", "ALL")
 
 
@@ -111,7 +111,7 @@ class QuorumStore(Target):
 
     def recipe(self) -> Recipe:
         """Return Python and the files of the node's program."""
-        return Recipe(python=True, files=program_files(NODE))
+        return Recipe(python=True, files=program_files(PATTERN_FOLDER))
 
     def service(self, node: Node, site: Site) -> Service:
         """Return the node's program with its configuration."""
@@ -123,7 +123,7 @@ class QuorumStore(Target):
             "data": site.data(node),
             **{name: self.opt[name] for name in ("timeout", "stamps", "fsync")},
             **self._quorums(len(site.nodes)),
-            **configured(self.opt),
+            **pattern_config(self.opt),
         }
         return Service(start_command(node, site, "registers.py"), files={"node.json": json.dumps(config, indent=1)})
 
@@ -136,14 +136,14 @@ class QuorumStore(Target):
 
     def client_class(self) -> type:
         """Return the client for the active patterns: Register, Set and Replica, or the capabilities that replace them."""
-        return client_of(self.opt)
+        return select_client(self.opt)
 
     def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
         """Return the next n nodes on the ring, or None for attached containers, whose names on the ring may differ."""
         names = [node.name for node in nodes]
         if self.opt["n"] in (0, len(names)):
             return names
-        return None if any(node.label for node in nodes) else held_by(_ring(*names), key, self.opt["n"])
+        return None if any(node.label for node in nodes) else nodes_for_key(_ring(*names), key, self.opt["n"])
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
         """Return the counters of the node's patterns, the number of messages that it sent to other nodes, and its loaded files."""
@@ -161,7 +161,7 @@ class QuorumStore(Target):
         if opt["mode"] != "lww" or "LOCAL" in (opt["read_level"], opt["write_level"]):
             return None
         sizes = self._quorums(nodes)
-        r, w = (number_of(opt[f"{f}_level"], sizes["n"]) or sizes[f[0]] for f in ("read", "write"))
+        r, w = (replicas_for_level(opt[f"{f}_level"], sizes["n"]) or sizes[f[0]] for f in ("read", "write"))
         return Quorum(sizes["n"], r, w)
 
     async def ready(self, access: Access) -> str | None:

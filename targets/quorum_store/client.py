@@ -13,17 +13,17 @@ import uuid
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import ErrorTable, Ext, Result
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.quorum_store.client_clock import CLOCKLESS, NodeClock
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.quorum_store.client_clock import OPS_WITHOUT_CLOCK, NodeClock
 
 PORT = 7070
 READS = frozenset({"read", "elements", "value", "siblings"})
 LINE_LIMIT = 1 << 26  # a whole set comes in one line
 WORK_S = 0.2  # simulated work under a lock
-PATIENCE_S = 0.1  # timeout of a retrying client's first attempt; it doubles for each further one
-PAUSE_S = 0.02  # before it reconnects: a node that is down refuses at once
+FIRST_ATTEMPT_TIMEOUT_S = 0.1  # timeout of a retrying client's first attempt; it doubles for each further one
+RECONNECT_DELAY_S = 0.02  # before it reconnects: a node that is down refuses at once
 
 
 class QuorumClient:
@@ -104,7 +104,7 @@ class QuorumClient:
         kind = "read_level" if request["op"] in READS else "write_level"
         if not quorum_fields and (level := self.access.options.get(kind)) and request["op"] not in ("dump", "status"):
             quorum_fields = {"level": level}
-        if self.access.options.get("skew_refuse") and request["op"] not in CLOCKLESS:
+        if self.access.options.get("skew_refuse") and request["op"] not in OPS_WITHOUT_CLOCK:
             await self._check_node_clock(self.access.options["skew_bound"])
         return await self._exchange({**request, **quorum_fields})
 
@@ -246,7 +246,7 @@ class EventsClient(QuorumClient):
         """Append a deposit of this amount."""
         retries = self.access.options["retries"]
         event = {"amount": element, **({"id": uuid.uuid4().hex} if retries == "keyed" else {})}
-        end, attempt_timeout_s, unknown = time.monotonic() + self.access.timeout_s, PATIENCE_S, ""
+        end, attempt_timeout_s, unknown = time.monotonic() + self.access.timeout_s, FIRST_ATTEMPT_TIMEOUT_S, ""
         while True:
             request = {"op": "append", "name": name, "event": event, "expected": self._known_version(name)}
             left = end - time.monotonic()
@@ -256,7 +256,7 @@ class EventsClient(QuorumClient):
                 if retries == "off":
                     raise
                 unknown = unknown if isinstance(error, Definite) else f"an attempt had no answer: {str(error) or type(error).__name__}"
-                if time.monotonic() + PATIENCE_S > end:
+                if time.monotonic() + FIRST_ATTEMPT_TIMEOUT_S > end:
                     raise Indefinite(unknown) if unknown else error from None
                 attempt_timeout_s *= 2
                 await self._reconnect()
@@ -277,7 +277,7 @@ class EventsClient(QuorumClient):
     async def _reconnect(self) -> None:
         """Open a new connection, since an old answer may still arrive on this one."""
         await self.close()
-        await asyncio.sleep(PAUSE_S)
+        await asyncio.sleep(RECONNECT_DELAY_S)
         with contextlib.suppress(OSError, asyncio.TimeoutError):
             await self.open()
 

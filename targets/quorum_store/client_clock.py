@@ -12,17 +12,17 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.targets.quorum_runtime.intervals import Interval
-from splitbrain.targets.quorum_store.node.lines import Line, Seen
+from splitbrain.targets.quorum_store.node.lines import Timeline, Measurement
 
-CLOCKLESS = frozenset({"read", "elements", "value", "siblings", "state", "events", "projection", "dump", "status"})  # need no clock
+OPS_WITHOUT_CLOCK = frozenset({"read", "elements", "value", "siblings", "state", "events", "projection", "dump", "status"})  # need no clock
 
 
 class NodeClock:
     """What is known about the clock of the process at the other end of one connection."""
 
     def __init__(self) -> None:
-        self.line = Line()
-        self.seen: Seen | None = None
+        self.line = Timeline()
+        self.seen: Measurement | None = None
 
     def request_fields(self) -> dict[str, Any]:
         """Return the fields to send with a request: how far the node's timeline is ahead of ours."""

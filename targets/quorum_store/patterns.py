@@ -10,8 +10,8 @@ import math
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option
 from splitbrain.targets.quorum_store.client import (
     AbdClient,
     CausalClient,
@@ -39,7 +39,7 @@ class Pattern(NamedTuple):
     modes: tuple[str, ...] = ("lww",)  # where it is allowed; elsewhere it could break the mode's guarantees
 
 
-def _only_for(opt: Options, *modes: str) -> bool:
+def _in_mode(opt: Options, *modes: str) -> bool:
     return opt["mode"] in modes
 
 
@@ -64,7 +64,7 @@ def _hints(opt: Options) -> Settings | None:
     return {"ttl": opt["hint_ttl"], "sloppy": opt["sloppy"]} if opt["hints"] else None
 
 
-MODES = ("abd", "paxos")  # files that are modes of their own
+MODE_FILES = ("abd", "paxos")  # files that are modes of their own
 GUARANTEES = ("read-your-writes", "monotonic-reads", "monotonic-writes", "writes-follow-reads")
 
 
@@ -73,7 +73,7 @@ def _sessions(opt: Options) -> Settings | None:
         return None
     if unknown := sorted(set(opt["sessions"].split("+")) - {*GUARANTEES, "none", "all"}):
         raise UsageError(f"sessions={unknown[0]} is not a guarantee", way_out=f"off, none, all, or some of {', '.join(GUARANTEES)}, with +")
-    if not _only_for(opt, "lww"):
+    if not _in_mode(opt, "lww"):
         raise UsageError(f"mode {opt['mode']} has no sessions: it is linearizable without", way_out="-o mode=lww, or sessions=off")
     return {}
 
@@ -105,12 +105,12 @@ def _fencing(opt: Options) -> Settings | None:
     return {} if opt["fencing"] else None
 
 
-ABOUT_EVENTS = {"snapshots": 0, "projections": "off", "retries": "off"}  # options that need the event log, with their "off" values
+EVENT_LOG_OPTIONS = {"snapshots": 0, "projections": "off", "retries": "off"}  # options that need the event log, with their "off" values
 
 
 def _events(how: str) -> Callable[[Options], Settings | None]:
     def settings(opt: Options) -> Settings | None:
-        given = [name for name, off in ABOUT_EVENTS.items() if opt[name] != off]
+        given = [name for name, off in EVENT_LOG_OPTIONS.items() if opt[name] != off]
         if given and opt["events"] == "off":
             raise UsageError(
                 f"{given[0]}={opt[given[0]]} is about the event log, which is off", way_out=f"-o events=consensus -o {given[0]}=…"
@@ -151,11 +151,11 @@ def _compaction(*flaws: str) -> Callable[[Options], Settings | None]:
     return settings
 
 
-ALL = ("lww", "abd", "paxos")
+ALL_MODES = ("lww", "abd", "paxos")
 FLAWS = ("none", "order", "tombstones", "hints")
 
 
-def _numbered(opt: Options, option_text: str) -> Settings:
+def _require_fsync(opt: Options, option_text: str) -> Settings:
     """Return the settings of a pattern whose nodes number their own writes. Refuse fsync=never, which could reuse a number."""
     if opt["fsync"] == "never":
         raise UsageError(
@@ -165,17 +165,17 @@ def _numbered(opt: Options, option_text: str) -> Settings:
 
 
 def _counters(opt: Options) -> Settings | None:
-    return _numbered(opt, "counters=crdt") if opt["counters"] == "crdt" else None
+    return _require_fsync(opt, "counters=crdt") if opt["counters"] == "crdt" else None
 
 
 def _siblings(opt: Options) -> Settings | None:
-    return _numbered(opt, "siblings=vectors") if opt["siblings"] == "vectors" else None
+    return _require_fsync(opt, "siblings=vectors") if opt["siblings"] == "vectors" else None
 
 
 def _observed_sets(opt: Options) -> Settings | None:
     if opt["adds_win"] and not opt["removable"]:
         raise UsageError("adds_win=true is about removes, and there are none", way_out="-o removable=true -o adds_win=true")
-    return _numbered(opt, "adds_win=true") if opt["adds_win"] else None
+    return _require_fsync(opt, "adds_win=true") if opt["adds_win"] else None
 
 
 def _causal(opt: Options) -> Settings | None:
@@ -186,14 +186,14 @@ def _causal(opt: Options) -> Settings | None:
             f"causal=true answers from one node, which holds all keys and sends on by itself: {others[0]} has no say",
             way_out=f"leave {others[0]} out",
         )
-    return _numbered(opt, "causal=true")
+    return _require_fsync(opt, "causal=true")
 
 
 PATTERNS: tuple[Pattern, ...] = (
-    Pattern("abd", {}, lambda opt: {} if _only_for(opt, "abd") else None, ("lww", "gset"), AbdClient),
-    Pattern("registers", {}, lambda opt: {} if _only_for(opt, "lww") else None, ("lww",)),
-    Pattern("cas_naive", {}, lambda opt: {} if _only_for(opt, "lww") else None),
-    Pattern("paxos", {}, lambda opt: {} if _only_for(opt, "paxos") else None, ("paxos",)),
+    Pattern("abd", {}, lambda opt: {} if _in_mode(opt, "abd") else None, ("lww", "gset"), AbdClient),
+    Pattern("registers", {}, lambda opt: {} if _in_mode(opt, "lww") else None, ("lww",)),
+    Pattern("cas_naive", {}, lambda opt: {} if _in_mode(opt, "lww") else None),
+    Pattern("paxos", {}, lambda opt: {} if _in_mode(opt, "paxos") else None, ("paxos",)),
     Pattern(
         "sessions",
         {"sessions": Option("off", f"registers for sessions: none, all, or some of {', '.join(GUARANTEES)}, joined by +")},
@@ -276,7 +276,7 @@ PATTERNS: tuple[Pattern, ...] = (
         },
         lambda opt: {} if opt["retries"] == "keyed" else None,
     ),
-    Pattern("sets", {}, lambda opt: {} if _only_for(opt, "lww") and not opt["removable"] else None, ("gset",), GrowOnlyClient),
+    Pattern("sets", {}, lambda opt: {} if _in_mode(opt, "lww") and not opt["removable"] else None, ("gset",), GrowOnlyClient),
     Pattern(
         "removable_sets",
         {"removable": Option(False, "sets whose elements can be removed: a cell with a tombstone for each")},
@@ -356,10 +356,10 @@ PATTERNS: tuple[Pattern, ...] = (
             "compaction_flaw": Option("none", "order: not crash-safe; tombstones, hints: forgets them", FLAWS),
         },
         _compaction("none"),
-        modes=ALL,
+        modes=ALL_MODES,
     ),
-    Pattern("compaction_naive", {}, _compaction("order"), modes=ALL),
-    Pattern("compaction_forgetful", {}, _compaction("tombstones", "hints"), modes=ALL),
+    Pattern("compaction_naive", {}, _compaction("order"), modes=ALL_MODES),
+    Pattern("compaction_forgetful", {}, _compaction("tombstones", "hints"), modes=ALL_MODES),
     # This must be last, because it wraps what all the others have installed.
     Pattern(
         "directed",
@@ -375,13 +375,13 @@ def options() -> dict[str, Option]:
     return {name: option for pattern in PATTERNS for name, option in pattern.options.items()}
 
 
-def configured(opt: Options) -> dict[str, Any]:
+def pattern_config(opt: Options) -> dict[str, Any]:
     """Return the nodes' "patterns" (file -> settings) and "kinds". Raise UsageError for options that do not fit."""
     patterns: dict[str, Settings] = {}
     kinds: dict[str, None] = {}
     for pattern in PATTERNS:
         settings = pattern.settings(opt)
-        if settings is not None and pattern.file not in MODES and opt["mode"] not in pattern.modes:
+        if settings is not None and pattern.file not in MODE_FILES and opt["mode"] not in pattern.modes:
             named, mode = next(iter(pattern.options), pattern.file.partition("_")[0]), pattern.modes[0]
             raise UsageError(f"{named}={opt[named]} is for mode {mode}, not {opt['mode']}", way_out=f"-o mode={mode}, or leave {named} out")
         if settings is not None:
@@ -390,6 +390,6 @@ def configured(opt: Options) -> dict[str, Any]:
     return {"patterns": patterns, "kinds": list(kinds)}
 
 
-def client_of(opt: Options) -> type[QuorumClient]:
+def select_client(opt: Options) -> type[QuorumClient]:
     """Return the client class for the patterns that are on."""
     return next((p.client for p in PATTERNS if p.client is not None and p.settings(opt) is not None), QuorumClient)

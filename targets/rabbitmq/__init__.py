@@ -13,24 +13,24 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, Promise
-from splitbrain.harness.systems.facts import Survey
-from splitbrain.harness.target import Access, Recipe, Site, Target
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Recipe, Site, Target
 from splitbrain.targets.database import PASSWORD_OPTION, Database
-from splitbrain.targets.rabbitmq import places, recognise, start, survey
-from splitbrain.targets.rabbitmq.client import Publisher, Queues, RabbitClient
+from splitbrain.targets.rabbitmq import topology, detect, start, preflight
+from splitbrain.targets.rabbitmq.client import Publisher, QueueRegistry, RabbitClient
 from splitbrain.targets.rabbitmq.streams import StreamClient
-from splitbrain.targets.rabbitmq.wire import DOCS, library
+from splitbrain.targets.rabbitmq.connection import DOCS_URL, load_library as library
 from splitbrain.targets.tls import TLS_OPTIONS
 
-LATEST = 10  # the most recent queues, which must be available before the final reads
+MAX_QUEUES_CHECKED = 10  # the most recent queues, which must be available before the final reads
 PROMISES = (
     Promise(
         ("set", "causal-reverse"),
         "eventual-consistency",
-        f"{DOCS}/confirms",
+        f"{DOCS_URL}/confirms",
         "A read of the set takes all messages and returns them. They are requeued, but the manual does not say when, so a read may miss "
         "some. No confirmed message may be missing at the end.",
         {"queue": ("quorum", "classic", "mirrored")},
@@ -38,14 +38,14 @@ PROMISES = (
     Promise(
         "queue",
         "eventual-consistency",
-        f"{DOCS}/queues",
+        f"{DOCS_URL}/queues",
         "Classic queues are FIFO, but a failure may redeliver messages and change their order.",
         {"queue": ("classic", "mirrored")},
     ),
     Promise(
         OBJECTS,
         "linearizable",
-        f"{DOCS}/quorum-queues#data-safety",
+        f"{DOCS_URL}/quorum-queues#data-safety",
         "A quorum queue is a FIFO queue on Raft. A confirmed message is kept while a majority of its nodes survives, and is delivered at "
         "least once.",
         {"queue": "quorum"},
@@ -53,7 +53,7 @@ PROMISES = (
     Promise(
         OBJECTS,
         "",
-        f"{DOCS}/confirms",
+        f"{DOCS_URL}/confirms",
         "A confirmed message is delivered at least once. The manual allows mirrored queues to lose some in a partition, and streams in a "
         "power cut; a run still reports that as invalid.",
     ),
@@ -66,8 +66,8 @@ class RabbitMQ(Database):
     name: ClassVar[str] = "rabbitmq"
     title: ClassVar[str] = "RabbitMQ: queues with publisher confirms and acknowledged deliveries, streams, sets of messages"
     options: ClassVar[Mapping[str, Option]] = {
-        "queue": Option("quorum", "mirrored: classic ones on each node, until version 4; stream: for workloads log and set", start.QUEUES),
-        "partitions": Option("pause_minority", "cluster_partition_handling: what nodes do that lost each other", start.PARTITIONS),
+        "queue": Option("quorum", "mirrored: classic ones on each node, until version 4; stream: for workloads log and set", start.QUEUE_KINDS),
+        "partitions": Option("pause_minority", "cluster_partition_handling: what nodes do that lost each other", start.PARTITION_HANDLING_MODES),
         "user": Option("", "who logs in; guest if nothing is said"),
         "password": PASSWORD_OPTION,
         "vhost": Option("", "the virtual host of the run's queues; / if nothing is said"),
@@ -75,20 +75,20 @@ class RabbitMQ(Database):
         "ready_timeout": Option(300.0, "seconds that the whole cluster may take to become ready"),
     }
     workloads: ClassVar[Sequence[str]] = ("ack-queue", "set", "total-queue", "queue")
-    ports: ClassVar[Mapping[str, int]] = {"client": places.PORT}
+    ports: ClassVar[Mapping[str, int]] = {"client": topology.PORT}
     failover_s: ClassVar[float] = 5.0
     settle_s: float = 15.0  # a node may restart its server after a partition
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     fully_replicated = False
     load_library = staticmethod(library)
-    detect_instance = staticmethod(recognise.recognise)
-    build_service = staticmethod(start.service)
+    detect_instance = staticmethod(detect.detect_rabbitmq)
+    build_service = staticmethod(start.build_service)
     primaries = Target.primaries  # the harness recognises a system without primaries by this default method
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
-        self.queues = Queues()
+        self.queues = QueueRegistry()
         if self.opt["queue"] == "stream":
             self.workloads = ("log", "set")  # type: ignore[misc]
 
@@ -98,7 +98,7 @@ class RabbitMQ(Database):
 
     async def survey(self, site: Site) -> Survey:
         """Report versions, existing queues, and the faults that could lose their messages."""
-        return await survey.survey(site, self.opt, self.failover_s)
+        return await preflight.inspect_rabbitmq(site, self.opt, self.failover_s)
 
     def client_class(self) -> type[Publisher]:
         """Return the client class for streams or for queues, as the option `queue` says."""
@@ -113,23 +113,23 @@ class RabbitMQ(Database):
         if access.node.instance is not None and self.opt["queue"] == "mirrored":
             return "its own policies decide which classic queues are mirrored: use -o queue=classic"
         try:
-            async with places.wire(access) as connection:
-                joined = access.node.instance is not None or await connection.exists(places.JOINED, exchange=True)
+            async with topology.connect(access) as connection:
+                joined = access.node.instance is not None or await connection.exists(topology.JOINED_EXCHANGE, exchange=True)
         except (Definite, Indefinite) as error:
             return str(error)
         return None if joined else f"it is not in one cluster with {access.site.nodes[0].name}"
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the most recent queues are available through this node, else the reason."""
-        async with places.wire(access) as connection:
-            for queue in list(self.queues.known)[-LATEST:]:
+        async with topology.connect(access) as connection:
+            for queue in list(self.queues.known)[-MAX_QUEUES_CHECKED:]:
                 if not await connection.exists(queue):
                     return f"{queue} cannot be used yet"
         return None
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports."""
-        async with places.wire(access) as connection:
+        async with topology.connect(access) as connection:
             return connection.server["version"]
 
     async def tidy(self, site: Site, prefix: str) -> int:
@@ -138,5 +138,5 @@ class RabbitMQ(Database):
 
     async def remove_run(self, access: Access, prefix: str) -> int:
         """Delete the queues on the run's list of queues, and return how many there were."""
-        async with places.wire(access) as connection:
-            return await places.remove(connection, prefix)
+        async with topology.connect(access) as connection:
+            return await topology.delete_run_queues(connection, prefix)

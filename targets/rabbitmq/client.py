@@ -13,18 +13,18 @@ from collections import defaultdict
 from collections.abc import Awaitable, Mapping
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.capabilities import AckQueue, ErrorTable, Ext, Result
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.rabbitmq.contents import Contents
-from splitbrain.targets.rabbitmq.places import OURS, names_of, wire_to
-from splitbrain.targets.rabbitmq.wire import Message, Wire
+from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.rabbitmq.contents import QueueContents
+from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, list_queue_name, new_connection
+from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 
 T = TypeVar("T")
-KINDS: Mapping[str, str] = {"quorum": "quorum", "classic": "classic", "mirrored": "classic", "stream": "stream"}
+QUEUE_TYPES: Mapping[str, str] = {"quorum": "quorum", "classic": "classic", "mirrored": "classic", "stream": "stream"}
 
 
-class Queues:
+class QueueRegistry:
     """State that all clients of a run share.
 
     known            the queues that have been created
@@ -45,9 +45,9 @@ class Publisher:
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
 
-    def __init__(self, access: Access, queues: Queues | None = None) -> None:
-        self.access, self.queues = access, queues or Queues()
-        self._connection: Wire = wire_to(access)
+    def __init__(self, access: Access, queues: QueueRegistry | None = None) -> None:
+        self.access, self.queues = access, queues or QueueRegistry()
+        self._connection: RabbitConnection = new_connection(access)
         self._declared: set[str] = set()  # queues declared on this connection, as applications do after connecting
 
     async def open(self) -> None:
@@ -60,25 +60,25 @@ class Publisher:
         """Close the connection."""
         await self._connection.close()
 
-    async def _prepare_queue(self, name: str) -> tuple[Wire, str]:
+    async def _prepare_queue(self, name: str) -> tuple[RabbitConnection, str]:
         """Reconnect and declare the queue if necessary. Return the connection and the queue's full name."""
         if self._connection.broken:
-            self._connection, self._declared = wire_to(self.access), set()
+            self._connection, self._declared = new_connection(self.access), set()
             await self._connection.open()
-        queue = OURS + name
+        queue = QUEUE_PREFIX + name
         if queue not in self._declared:
             await self._declare_queue(queue)
         return self._connection, queue
 
     async def _declare_queue(self, queue: str) -> None:
         """Declare a queue. Its name is put on the run's list first, so that it can be cleaned up however the run ends."""
-        connection, kind = self._connection, KINDS[self.access.options["queue"]]
+        connection, kind = self._connection, QUEUE_TYPES[self.access.options["queue"]]
         try:
             if queue not in self.queues.known:
                 # a queue refuses messages while it is being created
                 async with asyncio.timeout(self.access.timeout_s / 2), self.queues.declare_lock:
                     if queue not in self.queues.known:
-                        list_queue = names_of(f"{self.access.site.run_id}-")
+                        list_queue = list_queue_name(f"{self.access.site.run_id}-")
                         await connection.declare(list_queue, "quorum")
                         await connection.publish(list_queue, queue.encode())
                         await connection.declare(queue, kind)
@@ -98,9 +98,9 @@ class RabbitClient(Publisher):
 
     capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {AckQueue: {"dequeue": "receive"}}
 
-    def __init__(self, access: Access, queues: Queues | None = None) -> None:
+    def __init__(self, access: Access, queues: QueueRegistry | None = None) -> None:
         super().__init__(access, queues)
-        self._contents: Contents | None = None  # set while this client is reading a whole queue
+        self._contents: QueueContents | None = None  # set while this client is reading a whole queue
 
     async def close(self) -> None:
         """Close the connection. Unacknowledged messages are redelivered."""
@@ -114,13 +114,13 @@ class RabbitClient(Publisher):
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Take the first message with automatic acknowledgement. Return None if there is none."""
         connection, queue = await self._prepare_queue(name)
-        return _value(await connection.get_auto_ack(queue))
+        return _decode_message(await connection.get_auto_ack(queue))
 
     async def receive(self, name: str, ext: Ext = None) -> Any:
         """Return the first message, which must still be acknowledged, or None if there is none."""
         connection, queue = await self._prepare_queue(name)
         message = await connection.get(queue)
-        return None if message is None else Result(_value(message), {"delivery": message.tag})
+        return None if message is None else Result(_decode_message(message), {"delivery": message.tag})
 
     async def ack(self, name: str, delivery: int, ext: Ext = None) -> None:
         """Acknowledge a delivery on the channel that it came from."""
@@ -152,7 +152,7 @@ class RabbitClient(Publisher):
         self.queues.requeued_counts[contents.queue] = len(found)
         return found
 
-    async def _read_whole_queue(self, name: str) -> Contents:
+    async def _read_whole_queue(self, name: str) -> QueueContents:
         """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""
         _, queue = await self._prepare_queue(name)
         deadline = time.monotonic() + 0.75 * self.access.timeout_s
@@ -162,7 +162,7 @@ class RabbitClient(Publisher):
                     await self.queues.read_locks[queue].acquire()
             except TimeoutError as error:
                 raise Definite("not asked: another client reads the whole queue") from error
-            self._contents = Contents(self.access, queue)
+            self._contents = QueueContents(self.access, queue)
             await self._release_on_error(self._contents.open(self.queues.requeued_counts.get(queue, 0)))
         contents = self._contents
         if not await self._release_on_error(contents.wait_until_complete(deadline)):
@@ -190,5 +190,5 @@ class RabbitClient(Publisher):
         self._contents = None
 
 
-def _value(message: Message | None) -> Any:
+def _decode_message(message: Message | None) -> Any:
     return None if message is None else json.loads(message.body)

@@ -11,33 +11,33 @@ import asyncio
 import secrets
 import time
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.rabbitmq.places import wire_to
-from splitbrain.targets.rabbitmq.wire import Message
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.rabbitmq.topology import new_connection
+from splitbrain.targets.rabbitmq.connection import Message
 
-END = b"end of what was there: "
-LOOK_EVERY_S = 0.01
-STILL_S = 0.3  # messages that another client has just requeued may still arrive after the marker
-BACK_S = 0.5  # how long requeued messages may take to reappear in the queue
+END_MARKER_PREFIX = b"end of what was there: "
+POLL_INTERVAL_S = 0.01
+STRAGGLER_WAIT_S = 0.3  # messages that another client has just requeued may still arrive after the marker
+REQUEUE_WAIT_S = 0.5  # how long requeued messages may take to reappear in the queue
 
 
-class Contents:
+class QueueContents:
     """A consumer of one whole queue. It has its own connection, because closing that requeues everything."""
 
     def __init__(self, access: Access, queue: str) -> None:
         self.queue, self.found = queue, list[Message]()
-        self._connection = wire_to(access)
-        self._end_marker = END + secrets.token_hex(8).encode()
+        self._connection = new_connection(access)
+        self._end_marker = END_MARKER_PREFIX + secrets.token_hex(8).encode()
         self._previous_count = -1  # the number of messages at the last call of `has_grown`
         self._marker_arrived_at = 0.0  # 0: not yet
 
     async def open(self, held: int) -> None:
         """Start consuming, after briefly waiting for the `held` elements that the previous reader requeued."""
         await self._connection.open()
-        until = time.monotonic() + BACK_S
+        until = time.monotonic() + REQUEUE_WAIT_S
         while await self._connection.count(self.queue) < held and time.monotonic() < until:
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         await self._connection.consume(self.queue, self._on_message)
         await self._connection.publish(self.queue, self._end_marker)
 
@@ -51,9 +51,9 @@ class Contents:
         while time.monotonic() < until:
             if self._connection.broken:
                 raise Definite("the connection has ended, and all is given back")
-            if self._marker_arrived_at and time.monotonic() > self._marker_arrived_at + STILL_S:
+            if self._marker_arrived_at and time.monotonic() > self._marker_arrived_at + STRAGGLER_WAIT_S:
                 return True
-            await asyncio.sleep(LOOK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
         return False
 
     def has_grown(self) -> bool:
@@ -63,7 +63,7 @@ class Contents:
 
     def elements(self) -> list[bytes]:
         """Return the bodies of the received messages, without end markers."""
-        return [message.body for message in self.found if not message.body.startswith(END)]
+        return [message.body for message in self.found if not message.body.startswith(END_MARKER_PREFIX)]
 
     async def acknowledge_all(self) -> None:
         """Acknowledge everything received. Raise Indefinite if the outcome is unknown."""
@@ -74,7 +74,7 @@ class Contents:
         """Requeue the elements, and remove the end markers."""
         try:
             for message in self.found:
-                if message.body.startswith(END):
+                if message.body.startswith(END_MARKER_PREFIX):
                     await self._connection.ack(message.tag)
         except Indefinite as error:
             raise Definite(str(error)) from error

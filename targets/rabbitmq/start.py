@@ -10,16 +10,16 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.target import Node, Recipe, Service, Site
-from splitbrain.targets.rabbitmq.places import JOINED, OURS, PORT
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.targets.rabbitmq.topology import JOINED_EXCHANGE, QUEUE_PREFIX, PORT
 
 RECIPE = Recipe(apt=("rabbitmq-server",))
-QUEUES = ("quorum", "classic", "mirrored", "stream")
-PARTITIONS = ("pause_minority", "autoheal", "ignore")
-TICK_S = 4  # a node that does not answer for this long is considered down; RabbitMQ's default is 60
-PEERS = 25672
-START = """set -e
+QUEUE_KINDS = ("quorum", "classic", "mirrored", "stream")
+PARTITION_HANDLING_MODES = ("pause_minority", "autoheal", "ignore")
+NET_TICKTIME_S = 4  # a node that does not answer for this long is considered down; RabbitMQ's default is 60
+DISTRIBUTION_PORT = 25672
+START_SCRIPT = """set -e
 data=$1 first=$2 port=$3 server=/usr/lib/rabbitmq/bin/rabbitmq-server
 [ -x "$server" ] || { echo "RabbitMQ is not installed here: apt-get install rabbitmq-server"; exit 1; }
 if [ ! -f "$data/.erlang.cookie" ]; then
@@ -34,7 +34,7 @@ exec "$server"
 """
 
 
-def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command that executes the server, with its environment and configuration files."""
     first, data, conf = site.nodes[0], site.data(node), site.conf(node)
     if site.listen(node) != site.address(node):
@@ -45,7 +45,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         "loopback_users": "none",
         "cluster_partition_handling": options["partitions"],
         "cluster_formation.peer_discovery_backend": "classic_config",
-        **{f"cluster_formation.classic_config.nodes.{each.index + 1}": _name(each, site) for each in site.nodes},
+        **{f"cluster_formation.classic_config.nodes.{each.index + 1}": _erlang_node_name(each, site) for each in site.nodes},
         "cluster_formation.randomized_startup_delay_range.min": 0,
         "cluster_formation.randomized_startup_delay_range.max": 1,
         "mnesia_table_loading_retry_timeout": 5000,
@@ -56,9 +56,9 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     env = {
         "COOKIE": site.run_id,
         "HOME": data,
-        "RABBITMQ_NODENAME": _name(node, site),
+        "RABBITMQ_NODENAME": _erlang_node_name(node, site),
         "RABBITMQ_USE_LONGNAME": "true",
-        "RABBITMQ_DIST_PORT": str(PEERS),
+        "RABBITMQ_DIST_PORT": str(DISTRIBUTION_PORT),
         "RABBITMQ_MNESIA_BASE": f"{data}/mnesia",
         "RABBITMQ_LOG_BASE": f"{data}/log",
         "RABBITMQ_LOGS": "-",
@@ -74,27 +74,27 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     }
     files = {
         "rabbitmq.conf": "".join(f"{name} = {value}\n" for name, value in settings.items()),
-        "advanced.config": f"[{{kernel, [{{net_ticktime, {TICK_S}}}]}}].\n",
+        "advanced.config": f"[{{kernel, [{{net_ticktime, {NET_TICKTIME_S}}}]}}].\n",
         "enabled_plugins": "[].\n",
-        "definitions.json": json.dumps(_definitions(options, node.name == first.name)),
+        "definitions.json": json.dumps(_build_definitions(options, node.name == first.name)),
     }
     seed_address = "" if node.name == first.name else site.address(first)
-    return Service(["/bin/bash", "-c", START, "rabbitmq", data, seed_address, str(PORT)], env=env, files=files)
+    return Service(["/bin/bash", "-c", START_SCRIPT, "rabbitmq", data, seed_address, str(PORT)], env=env, files=files)
 
 
-def _name(node: Node, site: Site) -> str:
+def _erlang_node_name(node: Node, site: Site) -> str:
     return f"rabbit@{site.address(node)}"
 
 
-def _definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any]:
+def _build_definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any]:
     """Return the definitions that the server loads. Given definitions, it creates no default virtual host or user.
 
     The first node also declares an exchange, which the others have only if they have joined its cluster.
     """
-    exchange = {"name": JOINED, "vhost": "/", "type": "direct", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}
+    exchange = {"name": JOINED_EXCHANGE, "vhost": "/", "type": "direct", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}
     permissions = {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
     mirroring = {"ha-mode": "all", "ha-sync-mode": "automatic"}
-    policy = {"vhost": "/", "name": "mirrored", "pattern": f"^{OURS}", "apply-to": "queues", "priority": 0, "definition": mirroring}
+    policy = {"vhost": "/", "name": "mirrored", "pattern": f"^{QUEUE_PREFIX}", "apply-to": "queues", "priority": 0, "definition": mirroring}
     return {
         "users": [{"name": "guest", "password": "guest", "tags": "administrator"}],
         "vhosts": [{"name": "/"}],

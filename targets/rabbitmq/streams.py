@@ -15,22 +15,22 @@ import uuid
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.capabilities import Ext
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.rabbitmq.client import Publisher, Queues
-from splitbrain.targets.rabbitmq.places import wire_to
-from splitbrain.targets.rabbitmq.wire import Message
+from splitbrain.harness.core.protocols.capabilities import Ext
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.rabbitmq.client import Publisher, QueueRegistry
+from splitbrain.targets.rabbitmq.topology import new_connection
+from splitbrain.targets.rabbitmq.connection import Message
 
-MARK = b"mark "  # no JSON begins like this
+MARKER_PREFIX = b"mark "  # no JSON begins like this
 ACK_EVERY = 1000  # messages; the server limits how many may be unacknowledged
 
 
-class Reader:
+class StreamConsumer:
     """A consumer of one stream, with its own connection, that starts at `offset`."""
 
     def __init__(self, access: Access, offset: int = 0) -> None:
-        self.connection, self.offset = wire_to(access), offset
+        self.connection, self.offset = new_connection(access), offset
         self._inbox: asyncio.Queue[Message] = asyncio.Queue()
         self._stream = ""
 
@@ -43,7 +43,7 @@ class Reader:
 
     async def read(self, least: float) -> list[list[Any]]:
         """Return [offset, value] for the messages that have arrived. Wait for `least` of them, or for all that are confirmed by now."""
-        marker, found = MARK + uuid.uuid4().hex.encode(), list[list[Any]]()
+        marker, found = MARKER_PREFIX + uuid.uuid4().hex.encode(), list[list[Any]]()
         if least:
             await self.connection.publish(self._stream, marker)
         async with asyncio.timeout(self.connection.timeout_s):
@@ -51,7 +51,7 @@ class Reader:
                 message = await self._inbox.get()
                 if message.body == marker:
                     least = 0
-                elif not message.body.startswith(MARK):
+                elif not message.body.startswith(MARKER_PREFIX):
                     found.append([message.offset, json.loads(message.body)])
                 if message.tag % ACK_EVERY == 0:
                     await self.connection.ack(message.tag, and_before=True)
@@ -65,9 +65,9 @@ class Reader:
 class StreamClient(Publisher):
     """The client for streams, with the capabilities Log and Set."""
 
-    def __init__(self, access: Access, queues: Queues | None = None) -> None:
+    def __init__(self, access: Access, queues: QueueRegistry | None = None) -> None:
         super().__init__(access, queues)
-        self._readers: dict[str, Reader] = {}
+        self._readers: dict[str, StreamConsumer] = {}
 
     async def close(self) -> None:
         """Close all connections."""
@@ -82,7 +82,7 @@ class StreamClient(Publisher):
         """Read these streams from now on, each from this client's current position."""
         for topic in self._readers.keys() - set(topics):
             await self._readers.pop(topic).aclose()
-        self._readers = {topic: self._readers.get(topic) or Reader(self.access) for topic in topics}
+        self._readers = {topic: self._readers.get(topic) or StreamConsumer(self.access) for topic in topics}
 
     async def subscribe(self, topics: Sequence[str], ext: Ext = None) -> None:
         """Raise Definite: streams have no consumer groups."""
@@ -91,7 +91,7 @@ class StreamClient(Publisher):
     async def seek(self, topic: str, offset: int, ext: Ext = None) -> None:
         """Continue reading a stream at this offset."""
         await self._readers[topic].aclose()
-        self._readers[topic] = Reader(self.access, offset)
+        self._readers[topic] = StreamConsumer(self.access, offset)
 
     async def poll(self, ext: Ext = None) -> dict[str, list[list[Any]]]:
         """Return the messages since the last poll. The result is empty only if there are no more."""
@@ -115,6 +115,6 @@ class StreamClient(Publisher):
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements in this node's replica."""
         _, stream = await self._prepare_queue(name)
-        async with contextlib.aclosing(Reader(self.access)) as reader:
+        async with contextlib.aclosing(StreamConsumer(self.access)) as reader:
             await reader.start(stream)
             return [value for _, value in await reader.read(math.inf)]

@@ -14,37 +14,37 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.target import Access, Node, Recipe, Site
-from splitbrain.harness.words import counted
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import PASSWORD_OPTION, Database, serving_nodes
-from splitbrain.targets.redis import places, recognise, start, survey
-from splitbrain.targets.redis.client import PAGE, RedisClient
-from splitbrain.targets.redis.slots import ClusterClient, master_of
-from splitbrain.targets.redis.wire import DOCS, library
+from splitbrain.targets.redis import topology, detect, start, preflight as survey
+from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
+from splitbrain.targets.redis.slots import ClusterClient, find_primary_of
+from splitbrain.targets.redis.connection import DOCS_URL, load_library as library
 from splitbrain.targets.tls import TLS_OPTIONS
 
-REPLICATION = f"{DOCS}/operate/oss_and_stack/management/replication/"
-ISOLATION = f"{DOCS}/develop/using-commands/transactions/"
-OWN = {"reads": "own"}
-STALE = (
+REPLICATION_URL = f"{DOCS_URL}/operate/oss_and_stack/management/replication/"
+TRANSACTIONS_URL = f"{DOCS_URL}/develop/using-commands/transactions/"
+READS_OWN_NODE = {"reads": "own"}
+STALE_READS_NOTE = (
     "The manual documents that replicas lag. A run reports their stale reads as invalid, to show what this option costs; "
     "-o reads=primary prevents them."
 )
 PROMISES = (
-    Promise(TRANSACTIONS, "strict-serializable", REPLICATION, STALE, OWN),
-    Promise(OBJECTS, "linearizable", REPLICATION, STALE, OWN, waived=True),
+    Promise(TRANSACTIONS, "strict-serializable", REPLICATION_URL, STALE_READS_NOTE, READS_OWN_NODE),
+    Promise(OBJECTS, "linearizable", REPLICATION_URL, STALE_READS_NOTE, READS_OWN_NODE, waived=True),
     Promise(
         TRANSACTIONS,
         "strict-serializable",
-        ISOLATION,
+        TRANSACTIONS_URL,
         "One server executes each transaction as a single isolated operation. Failovers and restarts: as for single objects.",
     ),
     Promise(
         OBJECTS,
         "linearizable",
-        REPLICATION,
+        REPLICATION_URL,
         "One server executes one command at a time. The manual does not promise this across a failover, even with WAIT, nor across a "
         "restart without appendfsync always: acknowledged writes may be lost. A run still reports that as invalid, because it shows "
         "what this configuration loses.",
@@ -60,7 +60,7 @@ class Redis(Database):
     options: ClassVar[Mapping[str, Option]] = {
         "program": Option("redis", "valkey: its packages are in Debian 13", tuple(start.RECIPES)),
         "topology": Option("sentinel", "one server, replicas of n1, these with Sentinels, or a Redis Cluster of six", start.TOPOLOGIES),
-        "persistence": Option("aof", "what a server finds when it comes back", start.PERSISTENCE),
+        "persistence": Option("aof", "what a server finds when it comes back", start.PERSISTENCE_MODES),
         "reads": Option("primary", "own: each client reads its own node, where replicas are behind by design", ("primary", "own")),
         "wait": Option(0, "a write is acknowledged after so many replicas have it (WAIT)"),
         "min_replicas": Option(0, "the primary refuses writes with fewer replicas (min-replicas-to-write)"),
@@ -73,16 +73,16 @@ class Redis(Database):
         **TLS_OPTIONS,
     }
     workloads: ClassVar[Sequence[str]] = ("set", "register", "list-append")
-    ports: ClassVar[Mapping[str, int]] = {"client": places.PORT, "sentinel": places.SENTINEL_PORT}
+    ports: ClassVar[Mapping[str, int]] = {"client": topology.PORT, "sentinel": topology.SENTINEL_PORT}
     failover_s: ClassVar[float] = 3.0
     settle_s: float = 5.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     load_library = staticmethod(library)
-    detect_instance = staticmethod(recognise.recognise)
-    build_service = staticmethod(start.service)
-    inspect_system = staticmethod(survey.survey)
-    find_primaries = staticmethod(places.believers)
+    detect_instance = staticmethod(detect.detect_redis)
+    build_service = staticmethod(start.build_service)
+    inspect_system = staticmethod(survey.inspect_redis)
+    find_primaries = staticmethod(topology.find_primaries)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
         super().__init__(options)
@@ -95,15 +95,15 @@ class Redis(Database):
     async def preflight(self, site: Site) -> Sequence[str]:
         """Run the preflight check, and record the eviction counters for `figures`."""
         warnings = await super().preflight(site)
-        answers = await places.ask_all(serving_nodes(site), site, self.opt, "INFO")
-        self._stats_before = {node: places.fields(text) for node, text in answers.items()}
+        answers = await topology.ask_all(serving_nodes(site), site, self.opt, "INFO")
+        self._stats_before = {node: topology.parse_info(text) for node, text in answers.items()}
         return warnings
 
     async def figures(self, access: Access) -> Mapping[str, Any]:
         """Return a warning if the server evicted keys during the run."""
         if not self.serves(access.node):
             return {}
-        now, before = places.fields(await places.ask(access, "INFO")), self._stats_before.get(access.node.name, {})
+        now, before = topology.parse_info(await topology.ask(access, "INFO")), self._stats_before.get(access.node.name, {})
         evicted = int(now.get("evicted_keys", 0))
         if before.get("run_id") == now.get("run_id"):  # a restart resets the counter
             evicted -= int(before.get("evicted_keys", 0))
@@ -111,7 +111,7 @@ class Redis(Database):
             return {}
         when = "during the run" if before else "since its start"
         policy = now.get("maxmemory_policy")
-        return {"warning": f"evicted {counted(evicted, 'key')} {when} (maxmemory-policy {policy}): eviction can explain missing data"}
+        return {"warning": f"evicted {format_count(evicted, 'key')} {when} (maxmemory-policy {policy}): eviction can explain missing data"}
 
     def client_class(self) -> type:
         """Return the client class for a Redis Cluster or for a single primary."""
@@ -119,21 +119,21 @@ class Redis(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Return None if the node's server and Sentinel have taken up their roles, else the reason."""
-        if access.node in places.sentinels(access.site, self.opt) and (problem := await self._check_sentinel(access)):
+        if access.node in topology.sentinel_nodes(access.site, self.opt) and (problem := await self._check_sentinel(access)):
             return problem
         if access.node not in serving_nodes(access.site):
             return None
         if self.opt["topology"] == "cluster" and (problem := await self._check_cluster(access)):
             return problem
-        reply = await places.ask(access, "ROLE")
+        reply = await topology.ask(access, "ROLE")
         return None if reply[0] == "master" or reply[3] == "connected" else f"a replica whose link is {reply[3]}"
 
     async def _check_sentinel(self, access: Access) -> str:
         """Return "" if the Sentinel knows all other Sentinels and replicas, else the reason. It can only promote known replicas."""
-        watched = await places.monitored(access.site, self.opt, access.node)
+        watched = await topology.read_monitored_primary(access.site, self.opt, access.node)
         if watched is None:
             return "its Sentinel watches no primary"
-        others = len(places.sentinels(access.site, self.opt)) - 1
+        others = len(topology.sentinel_nodes(access.site, self.opt)) - 1
         replicas = len(serving_nodes(access.site)) - 1
         if int(watched["num-other-sentinels"]) < others or int(watched["num-slaves"]) < replicas:
             return f"its Sentinel knows {watched['num-slaves']} replicas and {watched['num-other-sentinels']} other Sentinels"
@@ -141,7 +141,7 @@ class Redis(Database):
 
     async def _check_cluster(self, access: Access) -> str:
         """Return "" if the node knows all other nodes and every slot has a primary, else the reason."""
-        reply = places.fields(await places.ask(access, "CLUSTER", "INFO"))
+        reply = topology.parse_info(await topology.ask(access, "CLUSTER", "INFO"))
         if reply["cluster_state"] != "ok":
             return f"the cluster's state is {reply['cluster_state']}"
         return (
@@ -150,17 +150,17 @@ class Redis(Database):
 
     async def in_sync(self, access: Access) -> str | None:
         """Return None if the node has all of its primary's data, else the reason."""
-        primaries = await places.believers(access.site, self.opt)
+        primaries = await topology.find_primaries(access.site, self.opt)
         clustered = self.opt["topology"] == "cluster"
         if len(primaries) != 1 and self.opt["topology"] != "single" and not clustered:
             return f"{len(primaries)} nodes say that they are the primary"
         if access.node in primaries:
             return None
         if clustered:
-            primaries = [master_of(await places.info(access, "replication"), access)]
+            primaries = [find_primary_of(await topology.read_info(access, "replication"), access)]
         # Read the primary's offset first, because the node's own offset only grows.
-        primary_info = await places.info(access._replace(node=primaries[0]), "replication")
-        own_info = await places.info(access, "replication")
+        primary_info = await topology.read_info(access._replace(node=primaries[0]), "replication")
+        own_info = await topology.read_info(access, "replication")
         if (
             own_info["role"] == "master"
             or own_info["master_link_status"] != "up"
@@ -174,15 +174,15 @@ class Redis(Database):
 
     async def version(self, access: Access) -> str:
         """Return the version from INFO."""
-        reply = await places.info(access, "server")
+        reply = await topology.read_info(access, "server")
         return reply.get("valkey_version") or reply["redis_version"]
 
     async def remove_run(self, access: Access, prefix: str) -> int:
         """Delete the run's keys on one primary, and return how many there were."""
         removed, cursor = 0, "0"
-        async with places.wire(access) as connection:
+        async with topology.connect(access) as connection:
             while True:
-                cursor, keys = await connection.ask("SCAN", cursor, "MATCH", places.beginning_with(places.OURS + prefix), "COUNT", PAGE)
+                cursor, keys = await connection.ask("SCAN", cursor, "MATCH", topology.prefix_pattern(topology.KEY_PREFIX + prefix), "COUNT", SCAN_PAGE_SIZE)
                 # A cluster refuses a command whose keys are in different slots.
                 for batch in [[key] for key in keys] if self.opt["topology"] == "cluster" else [keys] if keys else []:
                     removed += int(await connection.ask("UNLINK", *batch))

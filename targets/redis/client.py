@@ -17,23 +17,23 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
+from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.redis.memory import EvictionGuard
-from splitbrain.targets.redis.objects import Objects
-from splitbrain.targets.redis.places import OURS, PORT, beginning_with, primary
-from splitbrain.targets.redis.wire import Wire
+from splitbrain.targets.redis.objects import RedisObjects
+from splitbrain.targets.redis.topology import KEY_PREFIX, PORT, prefix_pattern, locate_primary
+from splitbrain.targets.redis.connection import RedisConnection
 
-CAS = """local old = redis.call('GET', KEYS[1])
+CAS_SCRIPT = """local old = redis.call('GET', KEYS[1])
 if old == false then old = '' end
 if old ~= ARGV[1] then return 0 end
 redis.call('SET', KEYS[1], ARGV[2])
 return 1"""
-FREEING = frozenset({"LPOP", "RPOP", "SREM", "ZPOPMAX", "DEL", "LRANGE"})  # these need no memory, so they cause no eviction
-PAGE = 1000
-LARGE = 100_000  # larger sets are scanned: SMEMBERS of millions blocks a server so long that its Sentinels fail over
-READS: Mapping[str, tuple[Any, ...]] = {  # type of a key -> the command that reads it whole
+NON_ALLOCATING_COMMANDS = frozenset({"LPOP", "RPOP", "SREM", "ZPOPMAX", "DEL", "LRANGE"})  # these need no memory, so they cause no eviction
+SCAN_PAGE_SIZE = 1000
+MAX_SMEMBERS_SIZE = 100_000  # larger sets are scanned: SMEMBERS of millions blocks a server so long that its Sentinels fail over
+READ_COMMANDS: Mapping[str, tuple[Any, ...]] = {  # type of a key -> the command that reads it whole
     "string": ("GET",),
     "list": ("LRANGE", 0, -1),
     "set": ("SMEMBERS",),
@@ -43,7 +43,7 @@ READS: Mapping[str, tuple[Any, ...]] = {  # type of a key -> the command that re
 }
 
 
-class RedisClient(Objects):
+class RedisClient(RedisObjects):
     """The client of one process, bound to one node."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
@@ -52,7 +52,7 @@ class RedisClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access = access
-        self._connections: dict[str, Wire] = {}  # keyed by "own" and "primary"
+        self._connections: dict[str, RedisConnection] = {}  # keyed by "own" and "primary"
         self._guards: dict[str, EvictionGuard] = {}  # one for each connection that has written
 
     async def open(self) -> None:
@@ -67,12 +67,12 @@ class RedisClient(Objects):
         for connection in self._connections.values():
             await connection.close()
 
-    async def _get_connection(self, whom: str) -> Wire:
+    async def _get_connection(self, whom: str) -> RedisConnection:
         """Return the "own" or the "primary" connection, opening it if necessary."""
         if whom not in self._connections:
-            access = self.access if whom == "own" else self.access._replace(node=await primary(self.access))
-            connection = await Wire(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
-            if whom == "primary" and (role := await _role(connection)) != "master":  # a partitioned Sentinel may name a former primary
+            access = self.access if whom == "own" else self.access._replace(node=await locate_primary(self.access))
+            connection = await RedisConnection(access.endpoint(access.node.port("client", PORT)), access.options, access.timeout_s).open()
+            if whom == "primary" and (role := await _read_role(connection)) != "master":  # a partitioned Sentinel may name a former primary
                 await connection.close()
                 raise Definite(f"not sent: {access.node.name} was named as the primary, but answers: {role}")
             self._connections[whom] = connection
@@ -113,11 +113,11 @@ class RedisClient(Objects):
 
     async def ask_read(self, command: str, name: str, *words: Any) -> Any:
         """Execute a read-only command on one key: on the primary, unless reads=own."""
-        return await self._ask("primary" if self.access.options["reads"] == "primary" else "own", command, OURS + name, *words)
+        return await self._ask("primary" if self.access.options["reads"] == "primary" else "own", command, KEY_PREFIX + name, *words)
 
     async def ask_write(self, command: str, *words: Any) -> Any:
         """Execute a write command, and wait for as many replicas as the option `wait` says."""
-        if command not in FREEING:
+        if command not in NON_ALLOCATING_COMMANDS:
             await self._guard_memory(await self._route_write((command, *words)))
         answer = await self._ask("primary", command, *words)
         await self._wait_for_replicas()
@@ -139,20 +139,20 @@ class RedisClient(Objects):
 
     async def write(self, key: str, value: Any, ext: Ext = None) -> None:
         """Write a register."""
-        await self.ask_write("SET", OURS + key, json.dumps(value))
+        await self.ask_write("SET", KEY_PREFIX + key, json.dumps(value))
 
     async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
         """Compare and set in a script. An old value of None means that the key must not exist."""
         wanted = "" if old is None else json.dumps(old)
-        return bool(await self.ask_write("EVAL", CAS, 1, OURS + key, wanted, json.dumps(new)))
+        return bool(await self.ask_write("EVAL", CAS_SCRIPT, 1, KEY_PREFIX + key, wanted, json.dumps(new)))
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Put an element into a set."""
-        await self.ask_write("SADD", OURS + name, json.dumps(element))
+        await self.ask_write("SADD", KEY_PREFIX + name, json.dumps(element))
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
-        found = await self._scan_set(OURS + name) if await self.ask_read("SCARD", name) > LARGE else None
+        found = await self._scan_set(KEY_PREFIX + name) if await self.ask_read("SCARD", name) > MAX_SMEMBERS_SIZE else None
         found = found or await self.ask_read("SMEMBERS", name)
         return list(msgspec.json.decode(f"[{','.join(found)}]"))  # one decode for what may be millions of elements
 
@@ -161,7 +161,7 @@ class RedisClient(Objects):
         whom, found, cursor = await self._route_read(key), set[str](), ""
         await self._ask(whom, "WATCH", key)
         while cursor != "0":
-            cursor, page = await self._ask(whom, "SSCAN", key, cursor or "0", "COUNT", 10 * PAGE)
+            cursor, page = await self._ask(whom, "SSCAN", key, cursor or "0", "COUNT", 10 * SCAN_PAGE_SIZE)
             found.update(page)  # a scan may repeat members
         # An empty transaction fails exactly if the watched key has changed.
         await self._ask(whom, "MULTI")
@@ -173,21 +173,21 @@ class RedisClient(Objects):
 
     async def enqueue(self, name: str, value: Any, ext: Ext = None) -> None:
         """Append a value to a list."""
-        await self.ask_write("RPUSH", OURS + name, json.dumps(value))
+        await self.ask_write("RPUSH", KEY_PREFIX + name, json.dumps(value))
 
     async def dequeue(self, name: str, ext: Ext = None) -> Any:
         """Remove and return the head of a list, or None if it is empty."""
-        text = await self.ask_write("LPOP", OURS + name)
+        text = await self.ask_write("LPOP", KEY_PREFIX + name)
         return None if text is None else json.loads(text)
 
     async def drain(self, name: str, ext: Ext = None) -> list[Any]:
         """Remove and return all remaining values atomically. One by one, an error would lose the values already taken."""
-        found, _ = await self._multi_exec([("LRANGE", OURS + name, 0, -1), ("DEL", OURS + name)], True)
+        found, _ = await self._multi_exec([("LRANGE", KEY_PREFIX + name, 0, -1), ("DEL", KEY_PREFIX + name)], True)
         return [json.loads(each) for each in found]
 
     async def increase(self, name: str, amount: int, ext: Ext = None) -> None:
         """Add to a counter."""
-        await self.ask_write("INCRBY", OURS + name, amount)
+        await self.ask_write("INCRBY", KEY_PREFIX + name, amount)
 
     async def value(self, name: str, ext: Ext = None) -> int:
         """Return a counter's value."""
@@ -195,11 +195,11 @@ class RedisClient(Objects):
 
     async def next_id(self, ext: Ext = None) -> int:
         """Increment the run's id counter, and return it."""
-        return int(await self.ask_write("INCR", f"{OURS}{self.access.site.run_id}-ids"))
+        return int(await self.ask_write("INCR", f"{KEY_PREFIX}{self.access.site.run_id}-ids"))
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run list appends and reads in one MULTI/EXEC."""
-        commands = [("LRANGE", OURS + key, 0, -1) if f == "r" else ("RPUSH", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
+        commands = [("LRANGE", KEY_PREFIX + key, 0, -1) if f == "r" else ("RPUSH", KEY_PREFIX + key, json.dumps(value)) for f, key, value in micro_ops]
         answers = await self._multi_exec(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
             [f, key, [json.loads(each) for each in answer] if f == "r" else value]
@@ -208,7 +208,7 @@ class RedisClient(Objects):
 
     async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run register writes and reads in one MULTI/EXEC."""
-        commands = [("GET", OURS + key) if f == "r" else ("SET", OURS + key, json.dumps(value)) for f, key, value in micro_ops]
+        commands = [("GET", KEY_PREFIX + key) if f == "r" else ("SET", KEY_PREFIX + key, json.dumps(value)) for f, key, value in micro_ops]
         answers = await self._multi_exec(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
             [f, key, (None if answer is None else json.loads(answer)) if f == "r" else value]
@@ -217,7 +217,7 @@ class RedisClient(Objects):
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
         """Run an interactive transaction optimistically: every key read is watched, and if one changes, nothing is written."""
-        transaction = _Watched(self)
+        transaction = _OptimisticTransaction(self)
         try:
             result = body(transaction)
             answer = await result if inspect.isawaitable(result) else result
@@ -227,7 +227,7 @@ class RedisClient(Objects):
             await self._disconnect("primary")  # which discards its watched keys
             raise
         if transaction.writes:
-            await self._multi_exec([("SET", OURS + key, json.dumps(value)) for key, value in transaction.writes.items()], True)
+            await self._multi_exec([("SET", KEY_PREFIX + key, json.dumps(value)) for key, value in transaction.writes.items()], True)
         elif transaction.read_keys:
             await self._multi_exec([("PING",)], False, "primary")  # fails if a key has changed, because then the reads are not a snapshot
         return answer
@@ -235,7 +235,7 @@ class RedisClient(Objects):
     async def _multi_exec(self, commands: Sequence[tuple[Any, ...]], writes: bool, whom: str = "") -> list[Any]:
         """Execute commands between MULTI and EXEC, and return their replies."""
         whom = whom or ("primary" if writes or self.access.options["reads"] == "primary" else "own")
-        if writes and not FREEING.issuperset(command[0] for command in commands):
+        if writes and not NON_ALLOCATING_COMMANDS.issuperset(command[0] for command in commands):
             try:
                 await self._guard_memory(whom)
             except Definite:
@@ -258,36 +258,36 @@ class RedisClient(Objects):
 
     async def dump(self, prefix: str = "", ext: Ext = None) -> dict[str, Any]:
         """Return this node's local data: the runs' keys without their prefix or, outside a run (`splitbrain diff`), all keys."""
-        key_prefix = OURS if self.access.site.run_id else ""
+        key_prefix = KEY_PREFIX if self.access.site.run_id else ""
         found: dict[str, Any] = {}
         cursor = "0"
         while True:
-            cursor, keys = await self._ask("own", "SCAN", cursor, "MATCH", beginning_with(key_prefix + prefix), "COUNT", PAGE)
+            cursor, keys = await self._ask("own", "SCAN", cursor, "MATCH", prefix_pattern(key_prefix + prefix), "COUNT", SCAN_PAGE_SIZE)
             for key in keys:
                 kind = await self._ask("own", "TYPE", key)
-                if kind not in (*READS, "none"):  # none: it has expired
+                if kind not in (*READ_COMMANDS, "none"):  # none: it has expired
                     raise Definite(f"{key} is of the type {kind}, which cannot be compared")
-                if kind in READS:
+                if kind in READ_COMMANDS:
                     found[key.removeprefix(key_prefix)] = await self._read_whole_key(key, kind)
             if str(cursor) == "0":
                 return found
 
     async def _read_whole_key(self, key: str, kind: str) -> Any:
-        command, *words = READS[kind]
+        command, *words = READ_COMMANDS[kind]
         value = await self._ask("own", command, key, *words)
         if kind in ("zset", "hash"):
             return dict(zip(value[::2], value[1::2], strict=True))
         return sorted(value) if kind == "set" else value
 
 
-async def _role(connection: Wire) -> str:
+async def _read_role(connection: RedisConnection) -> str:
     try:
         return str((await connection.ask("ROLE"))[0])
     except (Definite, Indefinite) as error:
         return str(error)
 
 
-class _Watched:
+class _OptimisticTransaction:
     """An open transaction that reads immediately and buffers its writes until the commit. It reads its own writes."""
 
     def __init__(self, client: RedisClient) -> None:
@@ -299,9 +299,9 @@ class _Watched:
         """Watch a register, then read and return its value."""
         if key in self.writes:
             return self.writes[key]
-        await self._client.ask_primary("WATCH", OURS + key)
+        await self._client.ask_primary("WATCH", KEY_PREFIX + key)
         self.read_keys.add(key)
-        text = await self._client.ask_primary("GET", OURS + key)
+        text = await self._client.ask_primary("GET", KEY_PREFIX + key)
         return None if text is None else json.loads(text)
 
     async def put(self, key: str, value: Any) -> None:

@@ -10,9 +10,9 @@ import time
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.redis.places import fields
-from splitbrain.targets.redis.wire import Wire
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.redis.topology import parse_info
+from splitbrain.targets.redis.connection import RedisConnection
 
 MIB = 1 << 20
 RESERVE_SHARE, MIN_RESERVE, MAX_RESERVE = 0.2, 1 * MIB, 64 * MIB
@@ -65,7 +65,7 @@ def assess_memory(memories: Mapping[str, Memory], may_evict: bool) -> tuple[str,
 class EvictionGuard:
     """Monitors the memory of one connection's server. A server that never evicts is queried only once."""
 
-    def __init__(self, connection: Wire) -> None:
+    def __init__(self, connection: RedisConnection) -> None:
         self._connection = connection
         self._memory: Memory | None = None
         self._checked_at, self._writes = 0.0, 0
@@ -82,6 +82,6 @@ class EvictionGuard:
 
     async def _read_memory(self) -> Memory:
         try:
-            return Memory.from_info(fields(await self._connection.ask("INFO", "memory")))
+            return Memory.from_info(parse_info(await self._connection.ask("INFO", "memory")))
         except Definite as error:  # Indefinite makes the client reconnect, as after a lost connection
             raise Indefinite(f"INFO, which says whether a write would evict keys, is refused: {error}") from error

@@ -15,28 +15,28 @@ import zlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.capabilities import Ext
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access, Node
+from splitbrain.harness.core.protocols.capabilities import Ext
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis.client import RedisClient
-from splitbrain.targets.redis.places import ASK_S, PORT, ask, fields, names
-from splitbrain.targets.redis.wire import Wire
+from splitbrain.targets.redis.topology import ROLE_TIMEOUT_S, PORT, ask, parse_info, node_aliases
+from splitbrain.targets.redis.connection import RedisConnection
 
-PARTS = 12
+KEYS_PER_SET = 12
 Slots = Sequence[tuple[int, int, Node]]  # (first slot, last slot, the primary that owns them)
 
 
-async def slots_of(access: Access) -> Slots:
+async def read_slots(access: Access) -> Slots:
     """Return the slot map from the first node whose cluster state is ok, trying the client's own node first."""
     nodes = sorted(serving_nodes(access.site), key=lambda each: each.name != access.node.name)
     reason = ""
     for node in nodes:
-        node_access = access._replace(node=node, timeout_s=min(ASK_S, access.timeout_s))
+        node_access = access._replace(node=node, timeout_s=min(ROLE_TIMEOUT_S, access.timeout_s))
         try:
-            if (state := fields(await ask(node_access, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
+            if (state := parse_info(await ask(node_access, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
                 return [
-                    (first, last, _named(owner[0], node, access)) for first, last, owner, *_ in await ask(node_access, "CLUSTER", "SLOTS")
+                    (first, last, _resolve_host(owner[0], node, access)) for first, last, owner, *_ in await ask(node_access, "CLUSTER", "SLOTS")
                 ]
             reason = f"{node.name} says that the cluster's state is {state}"
         except (OSError, Definite, Indefinite) as error:
@@ -44,7 +44,7 @@ async def slots_of(access: Access) -> Slots:
     raise Definite(f"not sent: no node knows who has which slot; {reason}")
 
 
-def owner_of(slots: Slots, key: str) -> Node:
+def find_key_owner(slots: Slots, key: str) -> Node:
     """Return the primary that owns a key."""
     slot = importlib.import_module("redis.crc").key_slot(key.encode())
     found = next((node for first, last, node in slots if first <= slot <= last), None)
@@ -53,9 +53,9 @@ def owner_of(slots: Slots, key: str) -> Node:
     return found
 
 
-def _named(host: str | None, queried_node: Node, access: Access) -> Node:
+def _resolve_host(host: str | None, queried_node: Node, access: Access) -> Node:
     """Return the node with this host name or address. An empty host means the node that was queried."""
-    found = [node for node in serving_nodes(access.site) if host in names(node, access.site)] if host else [queried_node]
+    found = [node for node in serving_nodes(access.site) if host in node_aliases(node, access.site)] if host else [queried_node]
     if len(found) != 1:
         raise Definite(f"not sent: the cluster names {host}, which is none of the nodes")
     return found[0]
@@ -78,24 +78,24 @@ class ClusterClient(RedisClient):
     async def open(self) -> None:
         """Read the slot map. Outside a run (`splitbrain diff`), connect to the client's own node instead."""
         if self.access.site.run_id:
-            self._slots = await slots_of(self.access)
+            self._slots = await read_slots(self.access)
         else:
             await self._get_connection("own")
 
-    async def _get_connection(self, whom: str) -> Wire:
+    async def _get_connection(self, whom: str) -> RedisConnection:
         """Return the connection for `whom`, which is "own" or a node's name, opening it if necessary."""
         if whom not in self._connections:
             node = self.access.node if whom == "own" else next(node for node in serving_nodes(self.access.site) if node.name == whom)
             access = self.access._replace(node=node)
-            connection = await Wire(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
+            connection = await RedisConnection(access.endpoint(node.port("client", PORT)), access.options, access.timeout_s).open()
             if whom == "own":
                 await connection.ask("READONLY")  # else a replica serves no key
             self._connections[whom] = connection
         return self._connections[whom]
 
     async def _find_owner(self, key: str) -> str:
-        self._slots = self._slots or await slots_of(self.access)
-        return owner_of(self._slots, key).name
+        self._slots = self._slots or await read_slots(self.access)
+        return find_key_owner(self._slots, key).name
 
     async def _route_read(self, key: str) -> str:
         return await self._find_owner(key) if self.access.options["reads"] == "primary" else "own"
@@ -138,25 +138,25 @@ class ClusterClient(RedisClient):
 
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to the key that it hashes to."""
-        await super().add(_part(name, element), element)
+        await super().add(_element_key(name, element), element)
 
     async def remove(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Remove an element from the key that it hashes to. Return False if it was not there."""
-        return await super().remove(_part(name, element), element)
+        return await super().remove(_element_key(name, element), element)
 
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Return whether the element is in the set."""
-        return await super().contains(_part(name, element), element)
+        return await super().contains(_element_key(name, element), element)
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements, reading the set's keys one after the other."""
-        return [element for number in range(PARTS) for element in await super(ClusterClient, self).elements(f"{name}:{number}")]
+        return [element for number in range(KEYS_PER_SET) for element in await super(ClusterClient, self).elements(f"{name}:{number}")]
 
 
-def _part(name: str, element: Any) -> str:
-    return f"{name}:{zlib.crc32(json.dumps(element).encode()) % PARTS}"
+def _element_key(name: str, element: Any) -> str:
+    return f"{name}:{zlib.crc32(json.dumps(element).encode()) % KEYS_PER_SET}"
 
 
-def master_of(own: Mapping[str, str], access: Access) -> Node:
+def find_primary_of(own: Mapping[str, str], access: Access) -> Node:
     """Return the primary that a replica follows, given the replica's INFO fields."""
-    return _named(own["master_host"], access.node, access)
+    return _resolve_host(own["master_host"], access.node, access)

@@ -9,24 +9,24 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.target import Node, Recipe, Service, Site
-from splitbrain.targets.redis.places import PORT, SENTINEL_PORT, check_cluster
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.targets.redis.topology import PORT, SENTINEL_PORT, check_cluster_options
 
 RECIPES: Mapping[str, Recipe] = {
     "redis": Recipe(apt=("redis-server", "redis-tools"), binaries=("redis-server", "redis-cli")),
     "valkey": Recipe(apt=("valkey-server", "valkey-tools"), binaries=("valkey-server", "valkey-cli"), base="debian:trixie-slim"),
 }
 TOPOLOGIES = ("sentinel", "replicas", "single", "cluster")
-LEAST = 6  # three primaries, each with a replica
-PERSISTENCE = ("aof", "aof-always", "snapshots", "none")
-SAVED: Mapping[str, Mapping[str, str]] = {
+MIN_CLUSTER_NODES = 6  # three primaries, each with a replica
+PERSISTENCE_MODES = ("aof", "aof-always", "snapshots", "none")
+PERSISTENCE_SETTINGS: Mapping[str, Mapping[str, str]] = {
     "aof": {"appendonly": "yes", "save": '""'},
     "aof-always": {"appendonly": "yes", "appendfsync": "always", "save": '""'},
     "snapshots": {"appendonly": "no", "save": "3600 1 300 100 60 10000"},  # Redis's own default
     "none": {"appendonly": "no", "save": '""'},
 }
-START = """data=$1 conf=$2 server=$3 cli=$4 primary=$5 port=$6 whole=$7; shift 7
+START_SCRIPT = """data=$1 conf=$2 server=$3 cli=$4 primary=$5 port=$6 whole=$7; shift 7
 for file in redis sentinel; do
     [ ! -f "$conf/$file.conf" ] || [ -f "$data/$file.conf" ] || cp "$conf/$file.conf" "$data/$file.conf"
 done
@@ -45,21 +45,21 @@ exec "$server" "$data/redis.conf"
 """
 
 
-def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command and configuration files that start the node's server and, if it has one, its Sentinel."""
     if options["topology"] == "single" and len(site.nodes) > 1:
         raise UsageError("topology=single is one server, which nobody follows", way_out="--nodes 1, or -o topology=replicas")
-    if options["topology"] == "cluster" and len(site.nodes) < LEAST:
-        raise UsageError(f"a Redis Cluster has {LEAST} nodes or more: three primaries, each with a replica", way_out=f"--nodes {LEAST}")
+    if options["topology"] == "cluster" and len(site.nodes) < MIN_CLUSTER_NODES:
+        raise UsageError(f"a Redis Cluster has {MIN_CLUSTER_NODES} nodes or more: three primaries, each with a replica", way_out=f"--nodes {MIN_CLUSTER_NODES}")
     if options["topology"] == "cluster":
-        check_cluster(options)
+        check_cluster_options(options)
     first, listen_address, data = site.nodes[0], site.listen(node), site.data(node)
     settings = {
         "port": PORT,
         "bind": listen_address,
         "protected-mode": "no",
         "dir": data,
-        **SAVED[options["persistence"]],
+        **PERSISTENCE_SETTINGS[options["persistence"]],
         "min-replicas-to-write": options["min_replicas"],
         "min-replicas-max-lag": 2,
         "repl-diskless-sync-delay": 0,
@@ -77,7 +77,7 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
         cluster_addresses = [f"{site.address(each)}:{PORT}" for each in site.nodes] if node.name == first.name else []
     elif options["topology"] != "single" and node.name != first.name:
         settings["replicaof"] = f"{site.address(first)} {PORT}"
-    files = {"redis.conf": _text(settings)}
+    files = {"redis.conf": _format_config(settings)}
     if options["topology"] == "sentinel":
         sentinel_settings = {
             "port": SENTINEL_PORT,
@@ -89,14 +89,14 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
             "sentinel down-after-milliseconds": f"shop {round(1000 * options['down_after'])}",
             "sentinel failover-timeout": f"shop {round(3000 * options['down_after'])}",
         }
-        files["sentinel.conf"] = _text(sentinel_settings)
+        files["sentinel.conf"] = _format_config(sentinel_settings)
     primary, all_connected = listen_address if node.name == first.name else site.address(first), f"connected_slaves:{len(site.nodes) - 1}"
     programs = [site.program(name) for name in RECIPES[options["program"]].binaries]
     return Service(
-        ["/bin/sh", "-c", START, "redis", data, site.conf(node), *programs, primary, str(PORT), all_connected, *cluster_addresses],
+        ["/bin/sh", "-c", START_SCRIPT, "redis", data, site.conf(node), *programs, primary, str(PORT), all_connected, *cluster_addresses],
         files=files,
     )
 
 
-def _text(settings: Mapping[str, Any]) -> str:
+def _format_config(settings: Mapping[str, Any]) -> str:
     return "".join(f"{name} {value}\n" for name, value in settings.items())

@@ -13,21 +13,21 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import ClassVar
 
-from splitbrain.harness.options import Option
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.target import Access, Recipe, Site
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.targets.database import PASSWORD_OPTION, Database
 from splitbrain.targets.tls import TLS_OPTIONS
-from splitbrain.targets.zookeeper import places, recognise, start, survey
+from splitbrain.targets.zookeeper import topology, detect, start, preflight
 from splitbrain.targets.zookeeper.client import ZookeeperClient
-from splitbrain.targets.zookeeper.wire import DOCS, library
+from splitbrain.targets.zookeeper.connection import DOCS_URL, load_library as library
 
-GUARANTEES = f"{DOCS}/zookeeperInternals.html#sc_consistency"
+GUARANTEES_URL = f"{DOCS_URL}/zookeeperInternals.html#sc_consistency"
 PROMISES = (
     Promise(
         ("register", "visibility", "set", "set-object", "causal-reverse", "lock"),
         "sequential",
-        GUARANTEES,
+        GUARANTEES_URL,
         "Reads are sequentially consistent and may be stale. A sync before a read does not guarantee fresh data, because it is not a "
         "quorum operation.",
         {"reads": "sync"},
@@ -35,7 +35,7 @@ PROMISES = (
     Promise(
         OBJECTS,
         "linearizable",
-        GUARANTEES,
+        GUARANTEES_URL,
         "The manual documents that plain reads may be stale. A run reports that as invalid, to show what this option costs; "
         "-o reads=quorum prevents it, and --consistency sequential checks what the manual promises.",
         {"reads": "plain"},
@@ -44,10 +44,10 @@ PROMISES = (
     Promise(
         TRANSACTIONS,
         "strict-serializable",
-        GUARANTEES,
+        GUARANTEES_URL,
         "A transaction commits by one multi that checks the versions of all it has read, and writes are linearizable.",
     ),
-    Promise(OBJECTS, "linearizable", GUARANTEES, "Writes are linearizable, and so is a read that follows a write (reads=quorum)."),
+    Promise(OBJECTS, "linearizable", GUARANTEES_URL, "Writes are linearizable, and so is a read that follows a write (reads=quorum)."),
 )
 
 
@@ -68,17 +68,17 @@ class Zookeeper(Database):
         **TLS_OPTIONS,
     }
     workloads: ClassVar[Sequence[str]] = ("register", "set", "list-append")
-    ports: ClassVar[Mapping[str, int]] = {"client": places.PORT}
+    ports: ClassVar[Mapping[str, int]] = {"client": topology.PORT}
     failover_s: ClassVar[float] = 2.5  # for a partitioned leader; a killed one is replaced within 0.5 s
     settle_s: float = 2.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     client_type = ZookeeperClient
     load_library = staticmethod(library)
-    detect_instance = staticmethod(recognise.recognise)
-    build_service = staticmethod(start.service)
-    inspect_system = staticmethod(survey.survey)
-    find_primaries = staticmethod(places.leaders)
+    detect_instance = staticmethod(detect.detect_zookeeper)
+    build_service = staticmethod(start.build_service)
+    inspect_system = staticmethod(preflight.inspect_zookeeper)
+    find_primaries = staticmethod(topology.find_primaries)
 
     def recipe(self) -> Recipe:
         """Return the recipe with Debian's packages."""
@@ -86,7 +86,7 @@ class Zookeeper(Database):
 
     async def check_ready(self, access: Access) -> str | None:
         """Open a session, which needs a quorum, and wait until the server has caught up with the leader."""
-        async with places.wire(access) as connection:
+        async with topology.connect(access) as connection:
             await connection.ask("sync", "/")
         return None
 
@@ -96,7 +96,7 @@ class Zookeeper(Database):
 
     async def version(self, access: Access) -> str:
         """Return the version that the server reports, or "" if `srvr` is disabled."""
-        return (await places.status(access)).version
+        return (await topology.read_status(access)).version
 
     async def tidy(self, site: Site, prefix: str) -> int:
         """Delete the run's znodes through any server."""
@@ -104,5 +104,5 @@ class Zookeeper(Database):
 
     async def remove_run(self, access: Access, prefix: str) -> int:
         """Delete the run's root znode with everything below it, and return how many children it had."""
-        async with places.wire(access) as connection:
-            return await places.delete_run_tree(connection, places.root(prefix))
+        async with topology.connect(access) as connection:
+            return await topology.delete_run_tree(connection, topology.run_root(prefix))

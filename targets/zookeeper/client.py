@@ -15,18 +15,18 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.capabilities import Answer, ErrorTable, Ext, LeasedLock, MicroOp, OpenTransaction
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access
-from splitbrain.targets.zookeeper.objects import Objects
-from splitbrain.targets.zookeeper.places import SETTINGS, children, each, named, root, unnamed, walk, wire_to
-from splitbrain.targets.zookeeper.wire import Refused, Wire
+from splitbrain.harness.core.protocols.capabilities import Answer, ErrorTable, Ext, LeasedLock, MicroOp, OpenTransaction
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.zookeeper.objects import ZookeeperObjects
+from splitbrain.targets.zookeeper.topology import CONFIG_ZNODE, list_children, map_in_batches, encode_name, run_root, decode_name, walk_tree, new_connection
+from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection
 
-TRIES = 3  # a transaction whose reads are outdated has no effect, so a retry is safe
+MAX_TXN_ATTEMPTS = 3  # a transaction whose reads are outdated has no effect, so a retry is safe
 UNWRITTEN = b"null"
 
 
-class ZookeeperClient(Objects):
+class ZookeeperClient(ZookeeperObjects):
     """The client of one process, bound to one node."""
 
     errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
@@ -35,8 +35,8 @@ class ZookeeperClient(Objects):
     def __init__(self, access: Access) -> None:
         super().__init__()
         self.access, self.timeout_s = access, access.timeout_s
-        self._root = root(access.site.run_id) if access.site.run_id else ""
-        self._connection: Wire | None = None
+        self._root = run_root(access.site.run_id) if access.site.run_id else ""
+        self._connection: ZookeeperConnection | None = None
         self._process_state = access.session if access.session is not None else {}  # shared by the process's clients on all nodes
         self._process_state.setdefault("zxid", 0)
 
@@ -55,17 +55,17 @@ class ZookeeperClient(Objects):
         if self._connection is not None:
             await self._connection.close()
 
-    async def _ensure_session(self) -> Wire:
+    async def _ensure_session(self) -> ZookeeperConnection:
         """Return the current session, or open a new one if it has ended."""
         if self._connection is None or self._connection.ended:
             await self.close()
-            self._connection = wire_to(self.access, self._process_state["zxid"])
+            self._connection = new_connection(self.access, self._process_state["zxid"])
             await self._connection.open()
         return self._connection
 
     def path(self, name: str) -> str:
         """Return the path of an object below the run's root znode."""
-        return f"{self._root}/{named(name)}"
+        return f"{self._root}/{encode_name(name)}"
 
     async def ask(self, request: str, *words: Any, **named_words: Any) -> Any:
         """Send a request to this node's server, and remember the latest zxid seen."""
@@ -151,7 +151,7 @@ class ZookeeperClient(Objects):
                     done.append([f, key, value])
             return done
 
-        for attempts_left in range(TRIES - 1, -1, -1):
+        for attempts_left in range(MAX_TXN_ATTEMPTS - 1, -1, -1):
             try:
                 return list(await self.transaction(body))
             except Refused as error:
@@ -164,7 +164,7 @@ class ZookeeperClient(Objects):
 
     async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
         """Run an interactive transaction. Its writes are sent at the commit, with the versions of everything that it read."""
-        transaction = _Open(self)
+        transaction = _OptimisticTransaction(self)
         try:
             result = body(transaction)
             answer = await result if inspect.isawaitable(result) else result
@@ -194,11 +194,11 @@ class ZookeeperClient(Objects):
         """Return this server's local data: the run's objects by name or, outside a run (`splitbrain diff`), all znodes by path."""
         connection = await self._ensure_session()
         if self._root:
-            paths = {unnamed(child): f"{self._root}/{child}" for child in await children(connection, self._root)}
+            paths = {decode_name(child): f"{self._root}/{child}" for child in await list_children(connection, self._root)}
         else:
-            paths = {path: path for path in await walk(connection, "/") if path != SETTINGS}
+            paths = {path: path for path in await walk_tree(connection, "/") if path != CONFIG_ZNODE}
         wanted = {name: path for name, path in paths.items() if name.startswith(prefix)}
-        contents = await each(self._read_contents, list(wanted.values()))
+        contents = await map_in_batches(self._read_contents, list(wanted.values()))
         return {name: value for name, value in zip(wanted, contents, strict=True) if value is not None}
 
     async def _read_contents(self, path: str) -> Any:
@@ -207,11 +207,11 @@ class ZookeeperClient(Objects):
             data, stat = await self.ask("get", path)
         except Refused:
             return None
-        child_names = sorted(map(unnamed, await children(await self._ensure_session(), path))) if self._root and stat.numChildren else []
+        child_names = sorted(map(decode_name, await list_children(await self._ensure_session(), path))) if self._root and stat.numChildren else []
         return child_names or (data or b"").decode(errors="backslashreplace")
 
 
-class _Open:
+class _OptimisticTransaction:
     """An open transaction. It reads its own writes."""
 
     def __init__(self, client: ZookeeperClient) -> None:

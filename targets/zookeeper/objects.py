@@ -16,33 +16,33 @@ import json
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.capabilities import Ext, Result
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.zookeeper.places import named, unnamed
-from splitbrain.targets.zookeeper.wire import Refused, call_soon
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.zookeeper.topology import encode_name, decode_name
+from splitbrain.targets.zookeeper.connection import Refused, call_soon
 
-WAIT_SHARE = 0.5  # of an operation's timeout, spent waiting for a lock that another client holds
-MANY = 32  # a watch that is this many changes behind reads the summary instead
-WORK_S = 0.005  # between reading what a lock protects and writing it
-NUMBERED = "n"  # the server appends ten digits
-CHANGES = "changes"  # has one sequential child for each change, with the change as its data
-SUMMARY = "summary"  # has the same changes encoded in its children's names, so that one request reads them all
+LOCK_WAIT_SHARE = 0.5  # of an operation's timeout, spent waiting for a lock that another client holds
+MAX_READ_AHEAD = 32  # a watch that is this many changes behind reads the summary instead
+CRITICAL_SECTION_S = 0.005  # between reading what a lock protects and writing it
+SEQUENTIAL_PREFIX = "n"  # the server appends ten digits
+CHANGES_ZNODE = "changes"  # has one sequential child for each change, with the change as its data
+SUMMARY_ZNODE = "summary"  # has the same changes encoded in its children's names, so that one request reads them all
 
 
-class Held(NamedTuple):
+class HeldLock(NamedTuple):
     """A lock that this client holds: the path of its znode, and the zxid that created it, which is the fencing token."""
 
     path: str
     token: int
 
 
-class Objects(abc.ABC):
+class ZookeeperObjects(abc.ABC):
     """A mixin with the capabilities RemovableSet, ElementSet, UniqueIds, Lock, GuardedLock and WatchedKeys."""
 
     timeout_s: float
 
     def __init__(self) -> None:
-        self._held: dict[str, Held] = {}  # lock -> its znode
+        self._held: dict[str, HeldLock] = {}  # lock -> its znode
         self.created: set[str] = set()  # objects that are known to exist
 
     @abc.abstractmethod
@@ -87,7 +87,7 @@ class Objects(abc.ABC):
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Add an element to a set, as a child znode named after it."""
         try:
-            await self.create_child(name, named(json.dumps(element)))
+            await self.create_child(name, encode_name(json.dumps(element)))
         except Refused as error:
             if error.kind != "NodeExistsError":
                 raise
@@ -95,7 +95,7 @@ class Objects(abc.ABC):
     async def remove(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Take an element out of a set; False if it was not there."""
         try:
-            await self.ask("delete", f"{self.path(name)}/{named(json.dumps(element))}")
+            await self.ask("delete", f"{self.path(name)}/{encode_name(json.dumps(element))}")
         except Refused as error:
             if error.kind != "NoNodeError":
                 raise
@@ -105,12 +105,12 @@ class Objects(abc.ABC):
     async def contains(self, name: str, element: Any, ext: Ext = None) -> bool:
         """Return whether the element is in the set."""
         await self.catch_up()
-        return await self.ask("exists", f"{self.path(name)}/{named(json.dumps(element))}") is not None
+        return await self.ask("exists", f"{self.path(name)}/{encode_name(json.dumps(element))}") is not None
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
         await self.catch_up()
-        return [json.loads(unnamed(child)) for child in await self._list_children(name)]
+        return [json.loads(decode_name(child)) for child in await self._list_children(name)]
 
     async def _list_children(self, name: str) -> list[str]:
         try:
@@ -122,7 +122,7 @@ class Objects(abc.ABC):
 
     async def next_id(self, ext: Ext = None) -> int:
         """Create a sequential znode, and return its number."""
-        return number(await self.create_child("ids", NUMBERED, sequence=True))
+        return sequence_number(await self.create_child("ids", SEQUENTIAL_PREFIX, sequence=True))
 
     async def acquire(self, name: str, ext: Ext = None) -> Result:
         """Take a lock that is held until it is released. Its fencing token is the zxid that created the znode."""
@@ -133,7 +133,7 @@ class Objects(abc.ABC):
         return await self._acquire(name, ephemeral=True)
 
     async def _acquire(self, name: str, ephemeral: bool) -> Result:
-        path, stat = await self.create_child(name, NUMBERED, sequence=True, ephemeral=ephemeral, include_data=True)
+        path, stat = await self.create_child(name, SEQUENTIAL_PREFIX, sequence=True, ephemeral=ephemeral, include_data=True)
         try:
             acquired = await self._wait_for_turn(name, path)
             if not acquired:
@@ -142,15 +142,15 @@ class Objects(abc.ABC):
             raise Indefinite(str(error)) from error
         if not acquired:
             raise Definite("somebody else has it")
-        self._held[name] = Held(path, stat.czxid)
+        self._held[name] = HeldLock(path, stat.czxid)
         return Result(True, {"token": stat.czxid})
 
     async def _wait_for_turn(self, name: str, path: str) -> bool:
         """Wait until no znode precedes ours. Return False if that takes too long."""
-        own_number, deadline = number(path), asyncio.get_running_loop().time() + WAIT_SHARE * self.timeout_s
-        while predecessors := [child for child in await self._list_children(name) if number(child) < own_number]:
+        own_number, deadline = sequence_number(path), asyncio.get_running_loop().time() + LOCK_WAIT_SHARE * self.timeout_s
+        while predecessors := [child for child in await self._list_children(name) if sequence_number(child) < own_number]:
             changed = asyncio.Event()
-            if await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=number)}", watch=waking(changed)) is None:
+            if await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=sequence_number)}", watch=make_event_watcher(changed)) is None:
                 continue
             try:
                 async with asyncio.timeout_at(deadline):
@@ -188,7 +188,7 @@ class Objects(abc.ABC):
         if version < 0:
             await self.ensure_exists(guarded, b"0")
             value, version = await self.read_versioned(guarded)
-        await asyncio.sleep(WORK_S)
+        await asyncio.sleep(CRITICAL_SECTION_S)
         next_value = int(value) + 1
         await self.multi([("check", self._held[name].path, 0), ("set_data", self.path(guarded), str(next_value).encode(), version)])
         return next_value
@@ -209,23 +209,23 @@ class Objects(abc.ABC):
     async def _apply_and_log(self, request: tuple[Any, ...], event: dict[str, Any]) -> int | None:
         """Execute a request and log its event atomically. Return the revision, or None if the key is missing (for create: exists)."""
         text = json.dumps(event)
-        for name in {CHANGES, SUMMARY} - self.created:
+        for name in {CHANGES_ZNODE, SUMMARY_ZNODE} - self.created:
             await self.ensure_exists(name)
-        log_entry = ("create", f"{self.path(CHANGES)}/{NUMBERED}", text.encode(), None, False, True)
-        summary_entry = ("create", f"{self.path(SUMMARY)}/{named(text)}", b"", None, False, True)
+        log_entry = ("create", f"{self.path(CHANGES_ZNODE)}/{SEQUENTIAL_PREFIX}", text.encode(), None, False, True)
+        summary_entry = ("create", f"{self.path(SUMMARY_ZNODE)}/{encode_name(text)}", b"", None, False, True)
         try:
             _, entry_path, _ = await self.multi([request, log_entry, summary_entry])
         except Refused as error:
             if error.kind not in ("NoNodeError", "NodeExistsError"):
                 raise
             return None
-        return number(entry_path) + 1
+        return sequence_number(entry_path) + 1
 
     async def watch(self, prefix: str, from_revision: int, ext: Ext = None) -> AsyncIterator[Any]:
         """Yield all changes to keys with this prefix after a revision: first the logged ones, then each new one as it appears."""
         revision, read_ahead = from_revision + 1, 1
         while True:
-            events = await (self._read_changes(revision, read_ahead) if read_ahead < MANY else self._read_summary(revision))
+            events = await (self._read_changes(revision, read_ahead) if read_ahead < MAX_READ_AHEAD else self._read_summary(revision))
             for event in events:
                 if event["key"].startswith(prefix):
                     yield {"revision": revision, **event}
@@ -233,11 +233,11 @@ class Objects(abc.ABC):
             # While every requested change exists, the watch is behind, so it doubles the number that it reads at once.
             read_ahead = 2 * read_ahead if len(events) == read_ahead else 1
             appeared = asyncio.Event()
-            if not events and await self.ask("exists", self._change_path(revision), watch=waking(appeared)) is None:
+            if not events and await self.ask("exists", self._change_path(revision), watch=make_event_watcher(appeared)) is None:
                 await appeared.wait()
 
     def _change_path(self, revision: int) -> str:
-        return f"{self.path(CHANGES)}/{NUMBERED}{revision - 1:010}"
+        return f"{self.path(CHANGES_ZNODE)}/{SEQUENTIAL_PREFIX}{revision - 1:010}"
 
     async def _read_changes(self, revision: int, limit: int) -> list[Any]:
         """Return up to `limit` changes from this revision on. Stop at the first missing one, even if a later one has just appeared."""
@@ -254,16 +254,16 @@ class Objects(abc.ABC):
 
     async def _read_summary(self, revision: int) -> list[Any]:
         """Return all changes from this revision on, in one request."""
-        names = sorted((name for name in await self._list_children(SUMMARY) if number(name) + 1 >= revision), key=number)
-        return [json.loads(unnamed(name[:-10])) for name in names]
+        names = sorted((name for name in await self._list_children(SUMMARY_ZNODE) if sequence_number(name) + 1 >= revision), key=sequence_number)
+        return [json.loads(decode_name(name[:-10])) for name in names]
 
 
-def number(path: str) -> int:
+def sequence_number(path: str) -> int:
     """Return the number of a sequential znode."""
     return int(path[-10:])
 
 
-def waking(event: asyncio.Event) -> Any:
+def make_event_watcher(event: asyncio.Event) -> Any:
     """Return a watch callback that sets the event. The library calls it in its own thread, also when the connection is lost."""
     loop = asyncio.get_running_loop()
     return lambda seen: call_soon(loop, event.set)

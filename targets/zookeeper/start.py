@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.target import Node, Recipe, Service, Site
-from splitbrain.targets.zookeeper.places import PORT
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
+from splitbrain.targets.zookeeper.topology import PORT
 
 RECIPE = Recipe(apt=("libzookeeper-java", "libslf4j-java", "default-jre-headless"))
 QUORUM_PORT, ELECTION_PORT = 2888, 3888
 TICK_MS, SYNC_TICKS = 500, 4  # after this many ticks a follower without a leader, or a leader without a quorum, starts an election
-START = """set -e
+START_SCRIPT = """set -e
 data=$1 conf=$2 number=$3 jars=/usr/share/java; shift 3
 [ -f "$jars/zookeeper.jar" ] && command -v java >/dev/null || { echo "ZooKeeper is not installed here: apt-get install zookeeper"; exit 1; }
 mkdir -p "$data/tree"
@@ -25,7 +25,7 @@ exec java -Xmx256m -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Dzookeeper.admin.en
 """
 
 
-def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
+def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
     """Return the shell command that executes the server, with its configuration file."""
     settings: dict[str, Any] = {
         "tickTime": TICK_MS,
@@ -44,5 +44,5 @@ def service(node: Node, site: Site, options: Mapping[str, Any]) -> Service:
             settings[f"server.{other.index + 1}"] = f"{host}:{QUORUM_PORT}:{ELECTION_PORT}"
     config = "".join(f"{name}={value}\n" for name, value in settings.items())
     no_fsync_flags = [] if options["fsync"] else ["-Dzookeeper.forceSync=no"]
-    argv = ["/bin/sh", "-c", START, "zookeeper", site.data(node), site.conf(node), str(node.index + 1), *no_fsync_flags]
+    argv = ["/bin/sh", "-c", START_SCRIPT, "zookeeper", site.data(node), site.conf(node), str(node.index + 1), *no_fsync_flags]
     return Service(argv, files={"zoo.cfg": config})

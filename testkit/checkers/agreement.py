@@ -10,10 +10,10 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.models import table
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.models import load_model_table
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.registry import find
+from splitbrain.harness.core.registry import find
 from testkit.checkers.histories_agreement import as_transactions, object_history, txn_history
 
 CHAINS = [  # strongest first; each implies the next
@@ -25,7 +25,7 @@ CHAINS = [  # strongest first; each implies the next
 DECIDED = ("strict-serializable", "serializable", "snapshot-isolation")
 
 
-class Judge(NamedTuple):
+class CheckerCall(NamedTuple):
     """A checker with its options and expected model. `see` converts a history to the form that the checker reads."""
 
     name: str
@@ -45,80 +45,80 @@ class Pair(NamedTuple):
     """
 
     make: Callable[[random.Random, bool], History]
-    one: Judge
-    other: Judge
+    one: CheckerCall
+    other: CheckerCall
     least: float = 0.2
     decided: float = 0.9
 
 
-def _made(object_: str, cas: bool = False, crash: float = 0.15) -> Callable[[random.Random, bool], History]:
+def _make_generator(object_: str, cas: bool = False, crash: float = 0.15) -> Callable[[random.Random, bool], History]:
     return lambda rng, unique: object_history(rng, object_, unique, cas, crash)
 
 
 PAIRS: dict[str, Pair] = {
     "register, general search": Pair(
-        _made("register", cas=True),
-        Judge("linearizable-register", "linearizable", {"model": "cas-register"}),
-        Judge("linearizable", "linearizable", {"model": "cas-register"}),
+        _make_generator("register", cas=True),
+        CheckerCall("linearizable-register", "linearizable", {"model": "cas-register"}),
+        CheckerCall("linearizable", "linearizable", {"model": "cas-register"}),
     ),
     "crashing register, general search": Pair(
-        _made("register", cas=True, crash=0.45),
-        Judge("linearizable-register", "linearizable", {"model": "cas-register"}),
-        Judge("linearizable", "linearizable", {"model": "cas-register"}),
+        _make_generator("register", cas=True, crash=0.45),
+        CheckerCall("linearizable-register", "linearizable", {"model": "cas-register"}),
+        CheckerCall("linearizable", "linearizable", {"model": "cas-register"}),
         least=0.1,
         decided=0.6,
     ),
     "linearizable, strictly serializable": Pair(
-        _made("register"),
-        Judge("linearizable-register", "linearizable"),
-        Judge("rw-register", "strict-serializable", see=as_transactions),
+        _make_generator("register"),
+        CheckerCall("linearizable-register", "linearizable"),
+        CheckerCall("rw-register", "strict-serializable", see=as_transactions),
     ),
     "sequential, serializable by session": Pair(
-        _made("register"),
-        Judge("sequential-register", "sequential"),
-        Judge("rw-register", "strong-session-serializable", see=as_transactions),
+        _make_generator("register"),
+        CheckerCall("sequential-register", "sequential"),
+        CheckerCall("rw-register", "strong-session-serializable", see=as_transactions),
         least=0.1,
     ),
     **{
         f"{object_}, general search": Pair(
-            _made(object_), Judge(object_, "linearizable"), Judge("linearizable", "linearizable", {"model": object_})
+            _make_generator(object_), CheckerCall(object_, "linearizable"), CheckerCall("linearizable", "linearizable", {"model": object_})
         )
         for object_ in ("queue", "stack", "priority-queue")
     },
 }
 
 
-def agree(pair: Pair, unique: bool, seeds: Sequence[int]) -> Counter[Any]:
+def assert_agreement(pair: Pair, unique: bool, seeds: Sequence[int]) -> Counter[Any]:
     """Assert that both checkers give the same verdict wherever both decide, and that they decide most histories."""
     kinds: Counter[Any] = Counter()
     for seed in seeds:
         history = pair.make(random.Random(seed), unique)
         one, other = pair.one(history), pair.other(history)
-        assert one == other or "unknown" in (one, other), (seed, one, other, shown(history))
+        assert one == other or "unknown" in (one, other), (seed, one, other, summarize_ops(history))
         kinds["unknown" if "unknown" in (one, other) else one] += 1
     decided = kinds[True] + kinds[False]
     assert decided > pair.decided * len(seeds) and min(kinds[True], kinds[False]) >= pair.least * decided, kinds
     return kinds
 
 
-def implied(unique: bool, seeds: Sequence[int]) -> Counter[Any]:
+def assert_implications(unique: bool, seeds: Sequence[int]) -> Counter[Any]:
     """Assert that a history that violates a model violates all stronger ones, and that most histories are decided."""
     kinds: Counter[Any] = Counter()
     for seed in seeds:
         history = txn_history(random.Random(seed), unique)
         models = dict.fromkeys(model for chain in CHAINS for model in chain)
-        found = {model: Judge("rw-register", model)(history) for model in models}
+        found = {model: CheckerCall("rw-register", model)(history) for model in models}
         for chain in CHAINS:
             for place, strong in enumerate(chain):
                 for weak in chain[place + 1 :]:
-                    assert weak in table().implies[strong]
-                    assert found[weak] is not False or found[strong] is False, (seed, strong, weak, found, shown(history))
+                    assert weak in load_model_table().implies[strong]
+                    assert found[weak] is not False or found[strong] is False, (seed, strong, weak, found, summarize_ops(history))
         kinds["unknown" if any(found[model] == "unknown" for model in DECIDED) else found["strict-serializable"]] += 1
     assert kinds["unknown"] <= 0.1 * len(seeds), kinds  # nobody read what others wrote
     assert min(kinds[True], kinds[False]) >= 0.2 * len(seeds), kinds
     return kinds
 
 
-def shown(history: History) -> list[tuple[Any, ...]]:
+def summarize_ops(history: History) -> list[tuple[Any, ...]]:
     """Return the operations in short form, for a failure message."""
     return [(op.index, op.process, op.type, op.f, op.value) for op in history.ops]

@@ -3,10 +3,10 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.linearizable import LinearizableRegister, verify_witness
-from splitbrain.checkers.linearizable.operations import by_key
+from splitbrain.checkers.linearizable.operations import operations_by_key
 from splitbrain.checkers.linearizable.search import search
-from splitbrain.checkers.linearizable.zones import conflict
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.linearizable.zones import find_zone_conflict
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 
 MODEL = {"unique": "register", "duplicates": "register", "kv": "kv"}  # all others: cas-register
@@ -36,9 +36,9 @@ def compare(history, kind):
     differences += [f"no proof: {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
     if not by_definition and len(verdict.anomalies) != verdict.counts["nonlinearizable"]:
         differences.append(f"counts {verdict.counts}, {len(verdict.anomalies)} told")
-    for operations in by_key(history, "auto", checker.failed_cas, checker.model).values():
+    for operations in operations_by_key(history, "auto", checker.failed_cas, checker.model).values():
         by_search = search(operations, checker.initial) is None
-        if checker._by_zones(operations) and by_search != (conflict(operations, checker.initial) is None):
+        if checker._by_zones(operations) and by_search != (find_zone_conflict(operations, checker.initial) is None):
             differences.append(f"zones and search differ: search says {by_search}")
     calls = list(history.calls())
     crashed = any(call.outcome == "info" for call in calls)

@@ -6,20 +6,20 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.checkers.list_append import verify_witness
-from splitbrain.checkers.list_append.arrays import lists_of
-from splitbrain.checkers.list_append.checker import find_cycles, judge
-from splitbrain.checkers.list_append.dependencies import dependencies
-from splitbrain.checkers.list_append.phenomena import phenomena
-from splitbrain.checkers.list_append.selected import judge_lists
+from splitbrain.checkers.list_append.arrays import build_list_arrays
+from splitbrain.checkers.list_append.checker import find_cycles, check_list_txns
+from splitbrain.checkers.list_append.dependencies import infer_dependencies
+from splitbrain.checkers.list_append.phenomena import find_phenomena
+from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import ruled_out
-from splitbrain.checkers.transactions.txns import read_txns
+from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import read_txn_columns
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from testkit.checkers import oracle_list_append as oracle
 
 
-class Compared(NamedTuple):
+class Comparison(NamedTuple):
     differences: list[str]
     txns: int
     invalid: bool
@@ -29,13 +29,13 @@ class Compared(NamedTuple):
 
 def compare(history):
     """Return the checker's differences from the oracle, with statistics about the history."""
-    txns = read_txns(history)
+    txns = read_list_txns(history)
     versions = Versions(txns)
-    cycles = sorted((cycle.type, len(cycle.steps)) for cycle in find_cycles(versions, dependencies(versions)))
+    cycles = sorted((cycle.type, len(cycle.steps)) for cycle in find_cycles(versions, infer_dependencies(versions)))
     components = oracle.cycle_types(history)
     expected = sorted(item for types in components for item in oracle.minimal(types).items())
-    found, wanted = Counter(finding.type for finding in phenomena(versions)), oracle.phenomena(history)
-    verdict = judge(txns, "strict-serializable")
+    found, wanted = Counter(finding.type for finding in find_phenomena(versions)), oracle.phenomena(history)
+    verdict = check_list_txns(txns, "strict-serializable")
     differences = []
     if cycles != expected:
         differences.append(f"cycles {cycles}, by definition {expected}")
@@ -50,13 +50,13 @@ def compare(history):
         differences.append(f"verdict {verdict.valid}")
     differences += [f"no proof: {a.type} {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
     types = [type_ for type_, _ in expected] + list(wanted)
-    return Compared(differences, len(txns), verdict.valid is False, any(txn.outcome == "info" for txn in txns), types)
+    return Comparison(differences, len(txns), verdict.valid is False, any(txn.outcome == "info" for txn in txns), types)
 
 
 STRICT = "strict-serializable"
 
 
-def by_file(history):
+def with_file_columns(history):
     """Return the same history with columns parsed from its JSON lines."""
     data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
     read = History(list(history.ops))
@@ -65,16 +65,16 @@ def by_file(history):
     return read
 
 
-def difference(history, exact=None):
+def diff_paths(history, exact=None):
     """Return how the array path's verdict differs from the plain path's, or None. `exact` is the plain verdict, if already known."""
-    exact = exact or judge(read_txns(history), STRICT)
-    fast = judge_lists(lists_of(history), STRICT)
+    exact = exact or check_list_txns(read_list_txns(history), STRICT)
+    fast = check_list_arrays(build_list_arrays(history), STRICT)
     if fast is None:
         return "the arrays say nothing"
     return None if msgspec.json.encode(fast) == msgspec.json.encode(exact) else (fast, exact)
 
 
-def unusual(history, rng):
+def corrupt_history(history, rng):
     """Corrupt a history in ways that the generator does not: change outcomes, and drop, add or reverse elements of reads."""
     ops = [msgspec.structs.replace(op) for op in history.ops]
     for _ in range(rng.randint(1, 3)):

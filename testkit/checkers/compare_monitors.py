@@ -3,8 +3,8 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
-from splitbrain.harness.checker import CheckContext
-from testkit.checkers.oracle_monitors import WORDS, linearizable
+from splitbrain.harness.check.protocol import CheckContext
+from testkit.checkers.oracle_monitors import OPERATION_NAMES, linearizable
 
 CONTEXT = CheckContext(expected="linearizable")
 CHECKERS = {"queue": Queue, "stack": Stack, "priority-queue": PriorityQueue, "set-object": SetObject}
@@ -40,8 +40,8 @@ def compare(history, kind, smallest=False):
         differences,
         not truth,
         any(op.type == "info" for op in history.ops),
-        any(op.value["value"] is None and op.f == WORDS[kind][1] for op in done),
-        any(op.f == WORDS[kind][2] for op in done),
+        any(op.value["value"] is None and op.f == OPERATION_NAMES[kind][1] for op in done),
+        any(op.f == OPERATION_NAMES[kind][2] for op in done),
         sum(op.type == "invoke" for op in history.ops),
         [f"{anomaly.kind}, {anomaly.witness['rule']}" for anomaly in verdict.anomalies],
     )

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_objects as oracle
 
 LINEARIZABLE = CheckContext(expected="linearizable")
@@ -20,7 +20,7 @@ class Compared(NamedTuple):
 
 def compare(history, name):
     """Return where the checker differs from the oracle on one history, with statistics about it."""
-    thing, model, settings = oracle.THINGS[name]
+    thing, model, settings = oracle.ORACLE_OBJECTS[name]
     verdict = Linearizable(model, **settings).check(history, LINEARIZABLE)
     by_definition = oracle.linearizable(oracle.operations(history, ("cas",) if "failed_cas" in settings else ()), thing)
     differences = []

@@ -8,21 +8,21 @@ import msgspec
 
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.rw_register import checker, verify_witness
-from splitbrain.checkers.rw_register.checker import judge
-from splitbrain.checkers.rw_register.complete import Settled
-from splitbrain.checkers.rw_register.invalid import judge_columns
-from splitbrain.checkers.rw_register.orders import ASSUMABLE
-from splitbrain.checkers.rw_register.phenomena import phenomena
+from splitbrain.checkers.rw_register.checker import check_register_txns
+from splitbrain.checkers.rw_register.complete import SearchResult
+from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
+from splitbrain.checkers.rw_register.version_order import ASSUMABLE
+from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import read_txn_columns
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from testkit.checkers import oracle_rw_register as oracle
 
 ONLY_SOUND = {"consistent-view", "repeatable-read"}  # no complete search is known for the first; the second is decided where SER is
 
 
-class Compared(NamedTuple):
+class Comparison(NamedTuple):
     differences: list[str]
     txns: int
     invalid: bool
@@ -35,9 +35,9 @@ def compare(history, rng):
     expected = rng.choice(oracle.MODELS)
     assumed = tuple(name for name in ASSUMABLE if rng.random() < 0.4) if rng.random() < 0.4 else ()
     txns = read_register_txns(history)
-    held = oracle.holding(history, assumed)
-    verdict = judge(txns, expected, assumed)
-    found, wanted = Counter(finding.type for finding in phenomena(Versions(txns))), oracle.phenomena(history)
+    held = oracle.find_holding_models(history, assumed)
+    verdict = check_register_txns(txns, expected, assumed)
+    found, wanted = Counter(finding.type for finding in find_phenomena(Versions(txns))), oracle.phenomena(history)
     differences = []
     if found != wanted:
         differences.append(f"phenomena {found}, by definition {wanted}")
@@ -56,13 +56,13 @@ def compare(history, rng):
         differences.append(f"{expected} {assumed}: {verdict.valid} {verdict.counts}")
     differences += [f"no proof: {a.type} {a.message}" for a in verdict.anomalies if not verify_witness(history, a)]
     crashed = any(txn.outcome == "info" for txn in txns)
-    return Compared(differences, len(txns), "strict-serializable" not in held, crashed, [*verdict.counts])
+    return Comparison(differences, len(txns), "strict-serializable" not in held, crashed, [*verdict.counts])
 
 
 STRICT = "strict-serializable"
 
 
-def by_file(history):
+def with_file_columns(history):
     """Return the same history with columns parsed from its JSON lines."""
     data = b"".join(msgspec.json.encode(msgspec.structs.replace(op, error=None)) + b"\n" for op in history.ops)
     read = History(list(history.ops))
@@ -71,7 +71,7 @@ def by_file(history):
     return read
 
 
-def unusual(history, rng):
+def corrupt_history(history, rng):
     """Corrupt a history in ways that the generator does not: change outcomes, and make reads return null or other values."""
     ops = [msgspec.structs.replace(op) for op in history.ops]
     for _ in range(rng.randint(1, 4)):
@@ -83,14 +83,14 @@ def unusual(history, rng):
     return History(ops)
 
 
-def difference(history):
+def diff_paths(history):
     """Compare the array path with the plain path, without complete searches.
 
     Return (the difference or None, the anomaly types found or None if the array path gives no verdict).
     """
-    read = by_file(history)
-    with mock.patch.object(checker, "settle", return_value=Settled()):
-        fast, exact = judge_columns(read.txns, STRICT, few=0), judge(read_register_txns(history), STRICT)
+    read = with_file_columns(history)
+    with mock.patch.object(checker, "run_complete_searches", return_value=SearchResult()):
+        fast, exact = check_register_columns(read.txns, STRICT, few=0), check_register_txns(read_register_txns(history), STRICT)
     if fast is None:
         return (exact if exact.valid is False else None), None
     return (None if msgspec.json.encode(fast) == msgspec.json.encode(exact) else (fast, exact)), set(exact.counts)

@@ -3,11 +3,11 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.sequential import CausalRegister, PramRegister, SequentialRegister, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_memory as oracle
 
 MODELS = ("sequential", "causal", "PRAM", "convergent")
-OF_KIND = {"unique": MODELS, "cas": MODELS, "duplicates": ("sequential", "PRAM"), "observing-cas": MODELS[:1], "crashing": MODELS[:1]}
+MODELS_BY_KIND = {"unique": MODELS, "cas": MODELS, "duplicates": ("sequential", "PRAM"), "observing-cas": MODELS[:1], "crashing": MODELS[:1]}
 
 
 class Compared(NamedTuple):
@@ -35,7 +35,7 @@ def by_definition(history, model, kind):
 def compare(history, kind):
     """Return where the checkers differ from the oracle. `unknown` is allowed if values repeat or failed cas count as observations."""
     differences, invalid, unknown = [], {}, {}
-    for model in OF_KIND[kind]:
+    for model in MODELS_BY_KIND[kind]:
         verdict = checker(model, kind).check(history, CheckContext(expected=model))
         right = by_definition(history, model, kind)
         invalid[model] = not right

@@ -3,12 +3,12 @@
 from typing import NamedTuple
 
 from splitbrain.checkers.sessions import MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_memory, oracle_sessions
 
 CHECKERS = {one.name: one for one in (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)}
 KINDS = ("unique", "cas", "duplicates")
-WAYS = [{"versions": "session"}, {"versions": "session", "one_order": True}, {"versions": "realtime"}]
+OPTION_SETS = [{"versions": "session"}, {"versions": "session", "one_order": True}, {"versions": "realtime"}]
 IMPLIED = {"PRAM": ("monotonic-reads", "monotonic-writes", "read-your-writes"), "causal": ("writes-follow-reads",)}
 
 
@@ -37,7 +37,7 @@ def compare(history, kind, way):
         for anomaly in verdict.anomalies:
             if anomaly.type != "garbage-read" and not verify_witness(history, anomaly):
                 differences.append(f"{name}: no proof: {anomaly.message}")
-    if way == WAYS[0] and kind == "unique":
+    if way == OPTION_SETS[0] and kind == "unique":
         for model, names in IMPLIED.items():
             if oracle_memory.views(history, model == "causal"):
                 differences += [f"{model} holds, {name} does not" for name in names if not by_definition[name]]

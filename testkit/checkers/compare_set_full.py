@@ -6,7 +6,7 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.checkers.set_full import SetFull, verify_witness
-from splitbrain.checkers.set_full.checker import SHOWN
+from splitbrain.checkers.set_full.checker import MAX_REPORTED
 from testkit.checkers import oracle_set_full as oracle
 
 
@@ -35,7 +35,7 @@ def compare(history, context):
             differences.append(f"verdict {verdict.valid} ({verdict.reason}), by definition {want}")
         counts = {type_: count for type_, count in verdict.counts.items() if type_ != "nonlinearizable"}
         shown = {(a.type, oracle.name(a.witness["element"])) for a in verdict.anomalies if a.type != "nonlinearizable"}
-        if counts != types or not (shown == wanted["types"] if max(types.values(), default=0) <= SHOWN else shown < wanted["types"]):
+        if counts != types or not (shown == wanted["types"] if max(types.values(), default=0) <= MAX_REPORTED else shown < wanted["types"]):
             differences.append(f"found {sorted(shown)}, by definition {sorted(wanted['types'])}")
         for anomaly in verdict.anomalies:
             if not verify_witness(history, anomaly):
@@ -47,13 +47,13 @@ def compare(history, context):
         verdict = SetFull().check(history, msgspec.structs.replace(context, expected=model))
         if verdict.valid is not wanted[model]:
             differences.append(f"{model}: verdict {verdict.valid} ({verdict.reason}), by definition {wanted[model]}")
-    differences += _against_orders(history, context, wanted["types"])
+    differences += _compare_with_search(history, context, wanted["types"])
     size = oracle.size(history)
     found = [type_ for type_, _ in wanted["types"]] + ["nonlinearizable"] * together
     return Compared(differences, size["calls"], strict.valid, size["crashed"] > 0, found)
 
 
-def _against_orders(history, context, found):
+def _compare_with_search(history, context, found):
     """Yield differences from a search of all orders of each element's operations.
 
     Without removes, an element has an order exactly if it has no finding. With removes, one that has a finding has no order.

@@ -6,15 +6,15 @@ from typing import NamedTuple
 
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
-from splitbrain.checkers.weak_isolation.checker import compose
-from splitbrain.checkers.weak_isolation.levels import LEVELS, TYPES, judge
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.weak_isolation.checker import build_level_verdict
+from splitbrain.checkers.weak_isolation.levels import LEVELS, CYCLE_TYPE_BY_LEVEL, check_levels
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.formats import plume
-from splitbrain.harness.history.session_columns import read_plume
+from splitbrain.harness.history.arrays.session_columns import read_plume
 from testkit.checkers import oracle_weak_isolation as oracle
 
 
-class Compared(NamedTuple):
+class Comparison(NamedTuple):
     differences: list[str]
     txns: int
     crashed: bool
@@ -23,7 +23,7 @@ class Compared(NamedTuple):
     unclear: bool
 
 
-def drawn(seed):
+def sample_history(seed):
     """Return a random history, and whether its first transaction precedes all others."""
     rng = random.Random(seed)
     first = rng.random() < 0.2
@@ -38,11 +38,11 @@ def compare(history, first, thorough=True):
     txns = read_register_txns(history)
     differences = []
     broken = []
-    unclear = oracle.unclear(history)
+    unclear = oracle.has_ambiguous_read(history)
     for sessions in (True, False)[: 1 + thorough]:
         for level in oracle.LEVELS:
-            kept = oracle.keeps(history, level, sessions, first)
-            judgement = judge(txns, LEVELS[level], sessions=sessions, first=first)
+            kept = oracle.satisfies_level(history, level, sessions, first)
+            judgement = check_levels(txns, LEVELS[level], sessions=sessions, first=first)
             if (judgement.unclear is not None) != unclear:
                 differences.append(f"unclear by definition: {unclear}")
             if judgement.violated_level is not None and kept:
@@ -51,21 +51,21 @@ def compare(history, first, thorough=True):
                 differences.append(f"{level}, sessions {sessions}: told as kept, though no order exists")
             if sessions and not kept:
                 broken.append(level)
-    judgement = judge(txns, sessions=True, first=first)
-    differences += _against_the_verdict(history, judgement, broken, unclear)
+    judgement = check_levels(txns, sessions=True, first=first)
+    differences += _check_verdict(history, judgement, broken, unclear)
     if thorough and not unclear:
-        differences += _against_the_shortest(history, judgement, first)
+        differences += _check_cycle_lengths(history, judgement, first)
     verdict = WeakIsolation().check(history, CheckContext(expected="causal"))
     for anomaly in verdict.anomalies:
         if not verify_witness(history, anomaly):
             differences.append(f"no proof: {anomaly.type} {anomaly.message}")
     crashed = any(call.outcome == "info" for call in history.calls())
-    return Compared(differences, len(txns), crashed, broken, list(verdict.counts), unclear)
+    return Comparison(differences, len(txns), crashed, broken, list(verdict.counts), unclear)
 
 
-def _against_the_verdict(history, judgement, broken, unclear):
+def _check_verdict(history, judgement, broken, unclear):
     for level in oracle.LEVELS:
-        verdict = compose(judgement, "causal-cerone" if level == "causal" else level, True)
+        verdict = build_level_verdict(judgement, "causal-cerone" if level == "causal" else level, True)
         if not any(mop[0] == "r" for op in history.ops if op.type == "ok" for mop in op.value):
             assert verdict.valid == "unknown" and "nothing was observed" in verdict.reason
         elif not unclear:
@@ -76,8 +76,8 @@ def _against_the_verdict(history, judgement, broken, unclear):
                 yield f"{level}: not {verdict.not_models}, {len(verdict.anomalies)} anomalies, by definition broken: {broken}"
 
 
-def _against_the_shortest(history, judgement, first):
-    names = {type_: level.name.lower().replace("_", "-") for level, type_ in TYPES.items()}
+def _check_cycle_lengths(history, judgement, first):
+    names = {type_: level.name.lower().replace("_", "-") for level, type_ in CYCLE_TYPE_BY_LEVEL.items()}
     for cycles in judgement.cycles:
         base, sessions = cycles.type.removesuffix("-process"), cycles.type.endswith("-process")
         length = min(len(steps) for _, steps in cycles.cycles)
@@ -86,7 +86,7 @@ def _against_the_shortest(history, judgement, first):
             yield f"{cycles.type}: a cycle of {length}, though one of {least} exists"
 
 
-def text_of(history):
+def to_plume_text(history):
     """Encode a history in Plume's text format, without the transactions of unknown outcome, which it cannot express."""
     lines = []
     calls = [call for call in history.calls() if call.outcome != "info"]
@@ -99,12 +99,12 @@ def text_of(history):
     return "".join(lines).encode()
 
 
-def difference_of_roads(seed):
+def diff_paths_on_seed(seed):
     """Compare both paths on a random history. Return (the difference or "", the anomaly types or else the verdict)."""
-    return difference_in(text_of(drawn(seed)[0]) or b"r(1,0,1,1)\n")  # all of unknown outcome: nothing to write
+    return diff_paths_on_file(to_plume_text(sample_history(seed)[0]) or b"r(1,0,1,1)\n")  # all of unknown outcome: nothing to write
 
 
-def difference_in(data):
+def diff_paths_on_file(data):
     """Compare both paths on a file in Plume's format, with the same result as `diff_paths_on_seed`."""
     exact = plume.read_lines(Path("text"), data)
     fast = read_plume(data, lambda: exact)

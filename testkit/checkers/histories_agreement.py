@@ -10,10 +10,10 @@ import random
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
-def act(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, bool]:
+def apply_op(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, bool]:
     """Apply an operation to the state in place. Return (its result, whether it succeeded)."""
     if f in ("read", "peek"):
         return (state[-1] if object_ in ("register", "stack") else state[0]) if state else None, True
@@ -42,7 +42,7 @@ def act(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, bool]:
     return state.pop() if f == "pop" else state.pop(0), True
 
 
-ADDS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "priority-queue": ("insert", "poll"), "register": ("write", "read")}
+ADD_AND_TAKE = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "priority-queue": ("insert", "poll"), "register": ("write", "read")}
 
 
 def object_history(rng: random.Random, object_: str, unique: bool = True, cas: bool = False, crash: float = 0.15) -> History:
@@ -52,7 +52,7 @@ def object_history(rng: random.Random, object_: str, unique: bool = True, cas: b
     processes = list(range(rng.randint(2, 5)))
     running: dict[int, dict[str, Any]] = {}
     fresh, next_process, started, count = 0, 100, 0, rng.randint(4, 11)
-    add, take = ADDS[object_]
+    add, take = ADD_AND_TAKE[object_]
     while started < count or running:
         process = rng.choice(processes)
         call = running.get(process)
@@ -79,7 +79,7 @@ def object_history(rng: random.Random, object_: str, unique: bool = True, cas: b
         elif not call["done"]:
             call["done"] = True
             if call["fate"] == "ok" or (call["fate"] == "info" and rng.random() < 0.6):
-                call["answer"], right = act(object_, state, call["f"], call["value"])
+                call["answer"], right = apply_op(object_, state, call["f"], call["value"])
                 if not right and call["fate"] == "ok":
                     call["fate"] = "fail"
         else:
@@ -93,11 +93,11 @@ def object_history(rng: random.Random, object_: str, unique: bool = True, cas: b
             shown = call["answer"] if fate == "ok" else value
             ops.append(Op(len(ops), len(ops), process, fate, f, shown))
     if rng.random() < 0.8:
-        _spoil(rng, ops, take)
+        _corrupt_result(rng, ops, take)
     return History(ops)
 
 
-def _spoil(rng: random.Random, ops: list[Op], take: str) -> None:
+def _corrupt_result(rng: random.Random, ops: list[Op], take: str) -> None:
     """Exchange the results of two removes or reads, or invent one."""
     answers = [op for op in ops if op.type == "ok" and op.f == take]
     if len(answers) >= 2 and rng.random() < 0.8:

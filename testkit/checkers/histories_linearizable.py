@@ -6,7 +6,7 @@ import random
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 def valid_history(

@@ -3,15 +3,15 @@
 import random
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):
     """Return a strictly serializable history with failed and crashed transactions; the share `stale` misses the newest element."""
-    return of_clients("append", _act, count, seed, clients, keys, writes_a_key, stale)
+    return simulate_clients("append", _run_txn, count, seed, clients, keys, writes_a_key, stale)
 
 
-def of_clients(f, act, count, seed, clients, keys, writes_a_key, stale):
+def simulate_clients(f, act, count, seed, clients, keys, writes_a_key, stale):
     """Simulate transactions of reads and of writes named `f`. `act(mops, store, stale)` runs one and returns it with the values read."""
     rng = random.Random(seed)
     ops, live, fresh, written, store = [], list(range(keys)), keys, {}, {}
@@ -53,7 +53,7 @@ def of_clients(f, act, count, seed, clients, keys, writes_a_key, stale):
     return History(ops)
 
 
-def _act(mops, store, stale):
+def _run_txn(mops, store, stale):
     done, own = [], set()
     for f, k, v in mops:
         now = store.setdefault(k, [])

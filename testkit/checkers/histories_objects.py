@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from testkit.checkers.oracle_objects import REFUSED, THINGS
+from splitbrain.harness.core.op import Op
+from testkit.checkers.oracle_objects import REFUSED, ORACLE_OBJECTS
 
 SETTINGS: dict[str, dict[str, Any]] = {}
 # model -> the f whose answer is falsified, and how
@@ -33,11 +33,11 @@ PLANTED = {
 }
 
 
-class _Source:
+class _Simulation:
     """Simulates the clients of a correct object."""
 
     def __init__(self, model: str, clients: int, seed: int) -> None:
-        self.thing = next(thing for thing, name, _ in THINGS.values() if name == model)
+        self.thing = next(thing for thing, name, _ in ORACLE_OBJECTS.values() if name == model)
         self.rng, self.clients = random.Random(f"{model} {seed}"), clients
         self.state, self.ops = self.thing.start, []
         self.late: list[tuple[Any, ...]] = []
@@ -86,21 +86,21 @@ class _Source:
 
 def valid(model: str, count: int, clients: int, seed: int) -> History:
     """Return a valid history of `count` operations, all completed."""
-    return _Source(model, clients, seed).run(count, frozenset())
+    return _Simulation(model, clients, seed).run(count, frozenset())
 
 
 def crashed(model: str, count: int, crashing: int, seed: int, clients: int = 5) -> History:
     """Return a valid history of `count` operations, of which `crashing` random ones crash."""
-    source = _Source(model, clients, seed)
+    source = _Simulation(model, clients, seed)
     return source.run(count, frozenset(source.rng.sample(range(count), crashing)))
 
 
 def plant(model: str, history: History) -> tuple[History, int]:
     """Return the history with one result near its end falsified, and the index of that result."""
     if model == "semaphore":
-        return _more_than_there_are(history)
+        return _overdraw_semaphore(history)
     f, false = PLANTED[model]
-    at = next(at for at in range(len(history.ops) - 1, -1, -1) if _can(history.ops[at], f, model))
+    at = next(at for at in range(len(history.ops) - 1, -1, -1) if _can_falsify(history.ops[at], f, model))
     ops = list(history.ops)
     value = ops[at].value
     if model == "multi-register":
@@ -109,7 +109,7 @@ def plant(model: str, history: History) -> tuple[History, int]:
     return History(ops), at
 
 
-def _more_than_there_are(history: History) -> tuple[History, int]:
+def _overdraw_semaphore(history: History) -> tuple[History, int]:
     """Append decrements until there is one more than the semaphore has permits."""
     net = sum((op.f == "incr") - (op.f == "decr" and op.value == 1) for op in history.ops if op.type == "ok")
     net += sum(op.f == "incr" for op in history.ops if op.type == "info")
@@ -120,7 +120,7 @@ def _more_than_there_are(history: History) -> tuple[History, int]:
     return History(ops), len(ops) - 1
 
 
-def _can(op: Op, f: str, model: str) -> bool:
+def _can_falsify(op: Op, f: str, model: str) -> bool:
     if op.f != f:
         return False
     if model == "mutex":

@@ -10,7 +10,7 @@ import random
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 Mops = list[list[Any]]
 
@@ -89,7 +89,7 @@ def valid_history(
             continue
         stage, mops, view = running[slot]
         if stage == "begun":
-            running[slot] = _act(rng, store, mops, view, crashed)
+            running[slot] = _try_commit(rng, store, mops, view, crashed)
             continue
         log.emit(names[slot], stage, mops)
         names[slot] += processes if stage == "info" else 0
@@ -102,7 +102,7 @@ def _mop(rng: random.Random, store: Store, keys: int, hot: float, reads: float) 
     return ["r", key, None] if rng.random() < reads else ["w", key, store.fresh()]
 
 
-def _act(rng: random.Random, store: Store, mops: Mops, view: dict[Any, Any] | None, crashed: float) -> list[Any]:
+def _try_commit(rng: random.Random, store: Store, mops: Mops, view: dict[Any, Any] | None, crashed: float) -> list[Any]:
     """Try to commit a transaction. Return its outcome and the micro-ops for its completion."""
     done, local = store.run(mops, view)
     late = view is not None and any(store.now.get(key) != view.get(key) for key in local)

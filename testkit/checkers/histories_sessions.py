@@ -3,7 +3,7 @@
 import random
 from typing import NamedTuple
 
-from splitbrain.harness.history.sessions import SessionTxn, history_of
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history
 
 
 class Line(NamedTuple):
@@ -74,7 +74,7 @@ def plant(made, name, seed=0, keys=10**6):
 def as_history(made):
     """Return the transactions as a history, one session after the other."""
     txns = [SessionTxn(line.session, "ok" if line.ok else "fail", [list(mop) for mop in line.mops]) for line in made]
-    return history_of(sorted(txns, key=lambda txn: txn.session))
+    return build_session_history(sorted(txns, key=lambda txn: txn.session))
 
 
 def as_plume(made):

@@ -3,7 +3,7 @@
 import random
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 def valid_set_history(adds, reads, seed=1, clients=10, removes=0.0):

@@ -5,10 +5,10 @@ here, so that they are the same in the histories of every oracle.
 """
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
-class Asked:
+class PendingOp:
     """A pending operation, as the `act` callback sees it: its function, value, client and node, and the outcome that it will have."""
 
     def __init__(self, f, value, client, outcome, node):
@@ -45,7 +45,7 @@ def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), 
                 f, value = ask(rng, client)
                 outcome = rng.choices(["ok", "fail", "info"], [1, fail, crash])[0]
                 node = f"n{client % nodes + 1}" if nodes else None
-                open_[client], started = Asked(f, value, client, outcome, node), started + 1
+                open_[client], started = PendingOp(f, value, client, outcome, node), started + 1
                 emit(client, "invoke", f, value, node)
         elif not open_[client].acted:
             pending = open_[client]
@@ -56,7 +56,7 @@ def interleave(rng, ask, act, *, clients, count, crash=0.1, fail=0.1, final=(), 
         elif rng.random() < haste:
             end(client, open_[client])
     for f, value, node in finals:
-        pending = Asked(f, value, 0, "ok", node)
+        pending = PendingOp(f, value, 0, "ok", node)
         emit(0, "invoke", f, value, node)
         act(pending)
         open_[0] = pending

@@ -3,7 +3,7 @@
 from itertools import pairwise, permutations
 
 from splitbrain.checkers.causal import Causal
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Causal
@@ -58,7 +58,7 @@ def expected(history, context, options):
         ok += len(good)
         if any(a[1].index > b[0].index for a, b in pairwise(good)):
             overlap = True
-        elif (found := wrong_of(chain)) is not None:
+        elif (found := find_violation(chain)) is not None:
             counts[found[1]] += 1
             alone |= found[1] == "causal-read" and len({i.process for i, _, end in chain[: found[0] + 1] if end != "fail"}) == 1
     counts = {type_: count for type_, count in counts.items() if count}
@@ -67,26 +67,26 @@ def expected(history, context, options):
     return (True if ok and not overlap else "unknown"), counts
 
 
-def wrong_of(chain):
+def find_violation(chain):
     """Return (op position, rule) at which the explanations that get furthest fail, or None if one explains everything."""
     crashed = [invoke for invoke, _, outcome in chain if invoke.f == "write" and outcome == "info"]
     ends = set()
     for number in range(len(crashed) + 1):
         for some in permutations(crashed, number):
-            for places in moments(len(chain) + 1, number):
+            for places in placements(len(chain) + 1, number):
                 ends.add(replay(chain, list(zip(places, some))))
     furthest = max(at for at, _ in ends)
     types = {type_ for at, type_ in ends if at == furthest}
     return None if None in types else (furthest, next(t for t in ("causal-read", "causal-write", "causal-link") if t in types))
 
 
-def moments(positions, number, least=0):
+def placements(positions, number, least=0):
     """Yield every ascending choice of a position, before an op or at the end, for each of `number` writes."""
     if number == 0:
         yield ()
         return
     for place in range(least, positions):
-        for rest in moments(positions, number - 1, place):
+        for rest in placements(positions, number - 1, place):
             yield (place, *rest)
 
 

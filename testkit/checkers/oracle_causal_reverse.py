@@ -1,7 +1,7 @@
 """A naive oracle for the causal-reverse checker, and random tables that show rows out of order."""
 
 from splitbrain.checkers.causal_reverse import CausalReverse
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = CausalReverse

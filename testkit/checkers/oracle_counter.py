@@ -1,7 +1,7 @@
 """A naive oracle for the counter checker, and random counters that lose or repeat adds and return stale values."""
 
 from splitbrain.checkers.counter import Counter
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Counter
@@ -49,20 +49,20 @@ def expected(history, context, options):
     sound, possible, broken = [], [], set()
     for read in reads:
         call, ret, value, process = read
-        anything = sums((n, False, True) for _, _, n, _ in adds)
+        anything = sum_bounds((n, False, True) for _, _, n, _ in adds)
         if not anything[0] <= value <= anything[1]:
             counts["impossible-value"] += 1
             broken.add("impossible-value")
             continue
         possible.append(read)
-        low, high = sums((n, ended < call, began < ret) for began, ended, n, _ in adds)
+        low, high = sum_bounds((n, ended < call, began < ret) for began, ended, n, _ in adds)
         if low <= value <= high:
             sound.append(read)
             continue
         counts["counter-out-of-bounds"] += 1
-        low, high = sums((n, who == process and ended < call, True) for _, ended, n, who in adds)
+        low, high = sum_bounds((n, who == process and ended < call, True) for _, ended, n, who in adds)
         broken |= {"linearizable"} if low <= value <= high else {"read-your-writes"}
-        low, high = sums((n, who == process and ended < call, who != process or began < ret) for began, ended, n, who in adds)
+        low, high = sum_bounds((n, who == process and ended < call, who != process or began < ret) for began, ended, n, who in adds)
         broken |= {"linearizable"} if low <= value <= high else {"PRAM"}
     for read in possible if all(n >= 0 for _, _, n, _ in adds) else ():
         call, _, value, process = read
@@ -87,7 +87,7 @@ PROMISES = {
 }
 
 
-def sums(adds):
+def sum_bounds(adds):
     """Return the lowest and highest possible sum. Each add is (amount, whether it must count, whether it may count)."""
     adds = list(adds)
     return [sum(n if must else pick(n, 0) if may else 0 for n, must, may in adds) for pick in (min, max)]

@@ -10,12 +10,12 @@ import random
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 KINDS = ("unique", "duplicates", "cas", "observing-cas", "crashing-cas", "kv")
 
 
-class Done(NamedTuple):
+class OracleOp(NamedTuple):
     call: int
     ret: float
     f: str
@@ -24,7 +24,7 @@ class Done(NamedTuple):
     result: Any
 
 
-def operations(history: History, observes: bool) -> list[Done]:
+def operations(history: History, observes: bool) -> list[OracleOp]:
     """Return the relevant operations. Failed ones are dropped, except a failed cas if it `observes`."""
     found = []
     for invoke, done in history.calls():
@@ -35,7 +35,7 @@ def operations(history: History, observes: bool) -> list[Done]:
             f = "failed-cas"
         elif outcome == "fail":
             continue
-        found.append(Done(invoke.index, ret, f, invoke.value["key"], invoke.value["value"], result))
+        found.append(OracleOp(invoke.index, ret, f, invoke.value["key"], invoke.value["value"], result))
     return found
 
 

@@ -12,12 +12,12 @@ from itertools import pairwise, product
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 BASES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
 
 
-class T(NamedTuple):
+class OracleTxn(NamedTuple):
     call: int
     ret: float
     outcome: str
@@ -31,13 +31,13 @@ class T(NamedTuple):
         return [v for f, k, v in self.mops if f == "r" and k == key and v is not None]
 
 
-def transactions(history: History) -> list[T]:
+def transactions(history: History) -> list[OracleTxn]:
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
         value = done.value if done and outcome != "fail" else invoke.value
         mops = [(f, k, (v or []) if f == "r" and outcome == "ok" else None if f == "r" and outcome == "fail" else v) for f, k, v in value]
-        found.append(T(invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, mops))
+        found.append(OracleTxn(invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, mops))
     return found
 
 
@@ -56,7 +56,7 @@ class Facts:
         self.committed.sort()
         self.order = {k: self._order(k) for k in self.keys}
 
-    def _observed(self, t: T) -> bool:
+    def _observed(self, t: OracleTxn) -> bool:
         return any(v in read for k in self.keys for v in t.appends(k) for other in self.committed for read in other.reads(k))
 
     def reads(self, k: Any) -> list[list[Any]]:
@@ -84,7 +84,7 @@ class Facts:
             return []
         return [v for t in self.committed for v in t.appends(k) if v not in self.order[k]]
 
-    def dependency(self, a: T, b: T) -> str | None:
+    def dependency(self, a: OracleTxn, b: OracleTxn) -> str | None:
         for k in self.keys:
             if any(v in b.appends(k) for x in a.appends(k) if x in self.order[k] for v in self.successor(k, x)):
                 return "ww"
@@ -96,7 +96,7 @@ class Facts:
                 return "rw"
         return None
 
-    def reasons(self, a: T, b: T) -> list[str]:
+    def reasons(self, a: OracleTxn, b: OracleTxn) -> list[str]:
         dependency = self.dependency(a, b)
         reasons = [dependency] if dependency else []
         if a.outcome == "ok" and a.ret < b.call:
@@ -179,7 +179,7 @@ def phenomena(history: History) -> Counter[str]:
         counts["duplicate-elements"] += sum(len(set(read)) < len(read) for read in t.reads(k))
     for t, k in product(facts.committed, facts.keys):
         mops = [(f, v) for f, key, v in t.mops if key == k and v is not None]
-        counts["internal"] += not _explained(mops)
+        counts["internal"] += not _is_internally_consistent(mops)
         for v in t.appends(k):
             counts["future-read"] += any(f == "r" and v in read for f, read in mops[: mops.index(("append", v))])
         for v in {v for read in t.reads(k) for v in read}:
@@ -211,7 +211,7 @@ def _updates(mops: list[tuple[str, Any, Any]]) -> bool:
     return mops[0][0] == "r" and mops[0][2] is not None and any(f == "append" for f, _, _ in mops)
 
 
-def _explained(mops: list[tuple[str, Any]]) -> bool:
+def _is_internally_consistent(mops: list[tuple[str, Any]]) -> bool:
     """Return whether some list before the transaction explains its reads."""
     reads = [v for f, v in mops if f == "r"]
     candidates = [read[:n] for read in reads[:1] for n in range(len(read) + 1)] or [[]]

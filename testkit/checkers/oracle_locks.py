@@ -37,7 +37,7 @@ class Mutex:
         return (None, who) if state is None else (rng.choice([False, REFUSED, REFUSED]), state)
 
 
-class AnyonesMutex(Mutex):
+class UnownedMutex(Mutex):
     owned = False
     faults = (0.0, 0.4, 0.8)
 

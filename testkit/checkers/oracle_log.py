@@ -4,7 +4,7 @@ Cycles are found by transitive closure. Nothing is imported from the checker exc
 """
 
 from splitbrain.checkers.log import Log
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Log
@@ -124,7 +124,7 @@ def random_history(rng):
     return history, CheckContext(expected=rng.choice(["", "serializable"])), {"final": True} if rng.random() < 0.15 else {}
 
 
-class One:
+class ParsedOp:
     """A naively parsed op."""
 
     def __init__(self, invoke, done):
@@ -151,7 +151,7 @@ class One:
 
 
 def expected(history, context, options):
-    ops = [One(invoke, done) for invoke, done in history.calls()]
+    ops = [ParsedOp(invoke, done) for invoke, done in history.calls()]
     counts = dict.fromkeys(TYPES, 0)
     allowed = set()
     ok_reads = {(k, v) for op in ops if op.ok for k, v, _ in op.polls}
@@ -163,7 +163,7 @@ def expected(history, context, options):
     losers = {(k, v) for op in ops if op.lost for k, v, _ in op.sends}
     repeated = {name for name, who in senders.items() if len(who) > 1}
     sure = [op for op in ops if op.ok or (not op.lost and any((k, v) in ok_reads - repeated for k, v, _ in op.sends))]
-    placed, rank, offsets_by_value = logs_of(ops, sure)
+    placed, rank, offsets_by_value = build_logs(ops, sure)
     slots = {(k, o) for k, o, _ in placed}
     counts["inconsistent-offsets"] = sum(len({v for k, o, v in placed if (k, o) == slot}) > 1 for slot in slots)
     counts["duplicate"] = sum(len(o) > 1 and name not in repeated for name, o in offsets_by_value.items())
@@ -193,17 +193,17 @@ def expected(history, context, options):
                 for a, b in zip(mine, mine[1:]):  # noqa: RUF007
                     if distance(a, b) != 1 and not (kind == "poll" and key in op.rebalanced):
                         counts[f"int-{kind}-skip" if distance(a, b) > 1 else f"int-nonmonotonic-{kind}"] += 1
-    for type_, _, allow in between(ops, distance):
+    for type_, _, allow in find_between_op_anomalies(ops, distance):
         counts[type_] += 1
         allowed |= {type_} if allow else set()
-    breaking = {type_ for type_, _, allow in between(ops, distance) if not allow}
+    breaking = {type_ for type_, _, allow in find_between_op_anomalies(ops, distance) if not allow}
     given = ok_reads if options.get("final") else shown
     unseen = [n for n, who in senders.items() if n not in given and n not in lost and any(op.ok for op in who)]
     if options.get("final"):
         counts["unseen"] = sum(n not in repeated for n in unseen)
     else:
-        counts["unseen"] = sum(n not in repeated and not_found(n, senders[n][0], ops, index, offsets_by_value, rank) for n in unseen)
-    bad, shown_types = circles(ops, sure, senders, placed, ok_reads)
+        counts["unseen"] = sum(n not in repeated and is_confirmed_unseen(n, senders[n][0], ops, index, offsets_by_value, rank) for n in unseen)
+    bad, shown_types = find_cycle_types(ops, sure, senders, placed, ok_reads)
     for type_ in bad | shown_types:
         counts[type_] = None
     counts = {type_: count for type_, count in counts.items() if count != 0}
@@ -229,13 +229,13 @@ def lost_values(ops, sure, senders, shown, told, offsets_by_value, rank, repeate
         if (
             firsts
             and rank[name[0], offsets[-1]] <= max(firsts)
-            and not taken(name[0], rank[name[0], offsets[-1]], ops, offsets_by_value, rank, repeated)
+            and not may_have_skipped(name[0], rank[name[0], offsets[-1]], ops, offsets_by_value, rank, repeated)
         ):
             lost.add(name)
     return lost
 
 
-def taken(key, place, ops, offsets_by_value, rank, repeated):
+def may_have_skipped(key, place, ops, offsets_by_value, rank, repeated):
     """Return whether a poll with unknown result may have moved a consumer past this rank."""
 
     def index(entry):
@@ -262,7 +262,7 @@ def taken(key, place, ops, offsets_by_value, rank, repeated):
     return False
 
 
-def logs_of(ops, sure):
+def build_logs(ops, sure):
     """Return all known (key, offset, value), the rank of each (key, offset), and the offsets of each (key, value)."""
     entries = [e for op in ops for e in op.polls] + [e for op in sure for e in op.sends]
     placed = {(k, o, v) for k, v, o in entries if o is not None}
@@ -273,7 +273,7 @@ def logs_of(ops, sure):
     return placed, rank, offsets_by_value
 
 
-def between(ops, distance):
+def find_between_op_anomalies(ops, distance):
     """Yield (type, key, whether it is allowed) for the anomalies between successive ops of a process."""
     for i, op in enumerate(ops):
         if not op.ok:
@@ -299,7 +299,7 @@ def between(ops, distance):
                 yield "nonmonotonic-send", key, False
 
 
-def not_found(name, writer, ops, index, offsets_by_value, rank):
+def is_confirmed_unseen(name, writer, ops, index, offsets_by_value, rank):
     """Return whether an assigned consumer positioned before the value began a poll after its acknowledgement and got nothing."""
     key = name[0]
     place = rank[key, offsets_by_value[name][0]] if len(offsets_by_value.get(name, [])) == 1 else None
@@ -323,7 +323,7 @@ def not_found(name, writer, ops, index, offsets_by_value, rank):
     return False
 
 
-def circles(ops, sure, senders, placed, ok_reads):
+def find_cycle_types(ops, sure, senders, placed, ok_reads):
     """Return the types of cycles made of polls alone, and the types of those that need the log's order."""
     number = {id(op): i for i, op in enumerate(ops)}
     wr, ww = set(), set()
@@ -344,12 +344,12 @@ def circles(ops, sure, senders, placed, ok_reads):
     time = {(a, b) for a in nodes for b in nodes if ops[a].ok and ops[a].ret < ops[b].call}
     same = {(a, b) for a, b in time if ops[a].process == ops[b].process}
     other = time - same
-    bad = set(names(wr, set(), same, other))
-    mixed = set(names(wr - ww, ww, same, other))
+    bad = set(minimal_cycle_types(wr, set(), same, other))
+    mixed = set(minimal_cycle_types(wr - ww, ww, same, other))
     return bad, mixed
 
 
-def names(wr, ww, same, other):
+def minimal_cycle_types(wr, ww, same, other):
     """Yield the cycle types of each component, except those that another type in it implies."""
     everything = wr | ww | same | other
     reach = closure(everything)
@@ -360,7 +360,7 @@ def names(wr, ww, same, other):
         for suffix in ("", "-process", "-realtime"):
             for base, plain, must in (("G0", mine[1], mine[1]), ("G1c", mine[0] | mine[1], mine[0])):
                 implied = {"G0"} if base == "G0" else {"G0", "G1c"}
-                if not any(name + hidden in found for name in implied for hidden in ("", suffix)) and exists(
+                if not any(name + hidden in found for name in implied for hidden in ("", suffix)) and has_cycle(
                     suffix, plain, must, *mine[2:]
                 ):
                     found.add(base + suffix)
@@ -378,7 +378,7 @@ def closure(edges):
     return reach
 
 
-def exists(suffix, plain, must, same, other):
+def has_cycle(suffix, plain, must, same, other):
     """Return whether a closed walk through an edge of `must` exists, using process or real-time order as `suffix` says."""
     reach = closure(plain | same if suffix == "-process" else plain)
     steps = {"": must, "-process": same, "-realtime": other}[suffix]

@@ -11,7 +11,7 @@ from itertools import product
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 KINDS = ("unique", "cas", "duplicates", "observing-cas", "crashing")
 
@@ -87,7 +87,7 @@ def some_order(ops: list[Event], order: set[tuple[int, int]], answering: set[int
     return complete(frozenset(range(len(ops))), {})
 
 
-def worlds(ops: list[Event]) -> Iterator[list[Event]]:
+def iter_crash_choices(ops: list[Event]) -> Iterator[list[Event]]:
     """Yield the operations for each choice of the crashed ones that took effect."""
     open_ = [i for i, op in enumerate(ops) if op.crashed]
     for chosen in product((False, True), repeat=len(open_)):
@@ -96,7 +96,7 @@ def worlds(ops: list[Event]) -> Iterator[list[Event]]:
 
 
 def sequential(history: History, observes: bool = False, initial: Any = None) -> bool:
-    return any(some_order(ops, program_order(ops), set(range(len(ops))), initial) for ops in worlds(events(history, observes)))
+    return any(some_order(ops, program_order(ops), set(range(len(ops))), initial) for ops in iter_crash_choices(events(history, observes)))
 
 
 def write_value(op: Event) -> Any:
@@ -119,14 +119,14 @@ def sources(ops: list[Event]) -> Iterator[dict[int, int] | None]:
         yield dict(chosen)
 
 
-def closed(order: set[tuple[int, int]]) -> set[tuple[int, int]]:
+def transitive_closure(order: set[tuple[int, int]]) -> set[tuple[int, int]]:
     order = set(order)
     while more := {(i, k) for i, j in order for j2, k in order if j == j2} - order:
         order |= more
     return order
 
 
-def reads_right(ops: list[Event], order: list[int], source: dict[int, int], who: Any) -> bool:
+def reads_match_sources(ops: list[Event], order: list[int], source: dict[int, int], who: Any) -> bool:
     """Return whether, in this order, each read of a process sees the write that `source` assigns to it."""
     last: dict[Any, int] = {}
     for i in order:
@@ -137,21 +137,21 @@ def reads_right(ops: list[Event], order: list[int], source: dict[int, int], who:
     return True
 
 
-def extensions(nodes: list[int], order: set[tuple[int, int]]) -> Iterator[list[int]]:
+def iter_linear_extensions(nodes: list[int], order: set[tuple[int, int]]) -> Iterator[list[int]]:
     if not nodes:
         yield []
     for i in nodes:
         if not any((j, i) in order for j in nodes):
-            for rest in extensions([j for j in nodes if j != i], order):
+            for rest in iter_linear_extensions([j for j in nodes if j != i], order):
                 yield [i, *rest]
 
 
 def views(history: History, causal: bool) -> bool:
     """Return whether, for some choice of sources, every process has an order of all writes and its own reads (PRAM or causal)."""
-    for ops in worlds(events(history, False)):
+    for ops in iter_crash_choices(events(history, False)):
         base = program_order(ops)
         for source in sources(ops):
-            order = closed(base | {(j, i) for i, j in source.items() if j >= 0}) if causal else base
+            order = transitive_closure(base | {(j, i) for i, j in source.items() if j >= 0}) if causal else base
             if any((i, i) in order for i in range(len(ops))):
                 continue
             if all(_has_view(ops, order, source, who) for who in dict.fromkeys(op.process for op in ops)):
@@ -161,19 +161,19 @@ def views(history: History, causal: bool) -> bool:
 
 def _has_view(ops: list[Event], order: set[tuple[int, int]], source: dict[int, int], who: Any) -> bool:
     nodes = [i for i, op in enumerate(ops) if op.f in ("write", "cas") or op.process == who]
-    return any(reads_right(ops, line, source, who) for line in extensions(nodes, order))
+    return any(reads_match_sources(ops, line, source, who) for line in iter_linear_extensions(nodes, order))
 
 
 def converges(history: History) -> bool:
     """Return whether one causal order of the writes makes each read return the last of the writes that causally precede it."""
-    for ops in worlds(events(history, False)):
+    for ops in iter_crash_choices(events(history, False)):
         base = program_order(ops)
         for source in sources(ops):
-            order = closed(base | {(j, i) for i, j in source.items() if j >= 0})
+            order = transitive_closure(base | {(j, i) for i, j in source.items() if j >= 0})
             if any((i, i) in order for i in range(len(ops))):
                 continue
             writes = [i for i, op in enumerate(ops) if op.f in ("write", "cas")]
-            if any(_last_seen(ops, line, order, source) for line in extensions(writes, order)):
+            if any(_last_seen(ops, line, order, source) for line in iter_linear_extensions(writes, order)):
                 return True
     return False
 

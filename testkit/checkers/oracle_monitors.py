@@ -10,10 +10,10 @@ import random
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 KINDS = ("queue", "stack", "priority-queue", "set-object")
-WORDS = {
+OPERATION_NAMES = {
     "queue": ("enqueue", "dequeue", "peek"),
     "stack": ("push", "pop", "peek"),
     "priority-queue": ("insert", "poll", "peek"),
@@ -21,7 +21,7 @@ WORDS = {
 }
 
 
-class Done(NamedTuple):
+class OracleOp(NamedTuple):
     call: int
     ret: float
     f: str
@@ -30,7 +30,7 @@ class Done(NamedTuple):
     result: Any
 
 
-def operations(history: History) -> list[Done]:
+def operations(history: History) -> list[OracleOp]:
     """Return the relevant operations. Failed ones are dropped, and crashed ones have no result."""
     found = []
     for invoke, done in history.calls():
@@ -39,7 +39,7 @@ def operations(history: History) -> list[Done]:
             continue
         ret = float("inf") if outcome == "info" else done.index
         result = done.value["value"] if outcome == "ok" else None
-        found.append(Done(invoke.index, ret, invoke.f, invoke.value["key"], invoke.value["value"], result))
+        found.append(OracleOp(invoke.index, ret, invoke.f, invoke.value["key"], invoke.value["value"], result))
     return found
 
 
@@ -71,7 +71,7 @@ def linearizable(history: History, kind: str, smallest: bool = False) -> bool:
 
 def act(kind: str, f: str, items: tuple[int, ...], argument: Any, smallest: bool) -> tuple[tuple[int, ...], Any]:
     """Return (the object's content after an operation, its result)."""
-    add, remove, _ = WORDS[kind]
+    add, remove, _ = OPERATION_NAMES[kind]
     if kind == "set-object":
         rest = tuple(item for item in items if item != argument)
         there = len(rest) < len(items)
@@ -87,10 +87,10 @@ def act(kind: str, f: str, items: tuple[int, ...], argument: Any, smallest: bool
     return (items[:at] + items[at + 1 :] if f == remove else items), out
 
 
-def fits(kind: str, op: Done, answer: Any) -> bool:
+def fits(kind: str, op: OracleOp, answer: Any) -> bool:
     """Return whether a result matches the recorded one. A set's add or remove that echoes its element matches any."""
     if kind != "set-object":
-        return op.f == WORDS[kind][0] or op.result == answer
+        return op.f == OPERATION_NAMES[kind][0] or op.result == answer
     recorded = op.result[1] if isinstance(op.result, list) else op.result
     return not isinstance(recorded, bool) or recorded is answer
 
@@ -145,7 +145,7 @@ class _Object:
     def complete(
         self, processes: list[int], c: int, f: str, key: int, argument: Any, answer: Any, *, acted: bool, late: list[list[Any]]
     ) -> None:
-        add, _, look = WORDS[self.kind]
+        add, _, look = OPERATION_NAMES[self.kind]
         drawn = self.rng.random()
         if drawn < self.crash:
             if self.rng.random() < 0.7:
@@ -165,7 +165,7 @@ class _Object:
         return self.rng.random() < self.fault[name]
 
     def invoke(self, process: int) -> list[Any]:
-        add, remove, look = WORDS[self.kind]
+        add, remove, look = OPERATION_NAMES[self.kind]
         adding = 0.85 if self.added < 3 else self.adding
         f = self.rng.choices([add, remove, look], [adding, 1 - adding, self.looks])[0]
         key, argument = self.rng.randrange(self.keys), None
@@ -181,7 +181,7 @@ class _Object:
 
     def act(self, running: list[Any]) -> None:
         f, key, argument = running[:3]
-        add, remove, _ = WORDS[self.kind]
+        add, remove, _ = OPERATION_NAMES[self.kind]
         running[3] = True
         before = tuple(self.items[key])
         items, answer = act(self.kind, f, before, argument, self.smallest)

@@ -11,8 +11,8 @@ import random
 from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from testkit.checkers.oracle_locks import MISSING, REFUSED, AnyonesMutex, FencedMutex, Lease, Mutex
+from splitbrain.harness.core.op import Op
+from testkit.checkers.oracle_locks import MISSING, REFUSED, UnownedMutex, FencedMutex, Lease, Mutex
 
 
 def same(a: Any, b: Any) -> bool:
@@ -24,7 +24,7 @@ def same(a: Any, b: Any) -> bool:
     return type(a) is type(b) and a == b
 
 
-class Done(NamedTuple):
+class OracleOp(NamedTuple):
     call: int
     ret: float
     f: str
@@ -34,7 +34,7 @@ class Done(NamedTuple):
     failed: bool
 
 
-def operations(history: History, refusals: tuple[str, ...] = ()) -> list[Done]:
+def operations(history: History, refusals: tuple[str, ...] = ()) -> list[OracleOp]:
     """Return the relevant operations. Failed ones are dropped, unless their function is in `refusals`."""
     found = []
     for invoke, done in history.calls():
@@ -43,11 +43,11 @@ def operations(history: History, refusals: tuple[str, ...] = ()) -> list[Done]:
             continue
         answer = done.value if outcome == "ok" else MISSING
         ret = float("inf") if outcome == "info" else done.index
-        found.append(Done(invoke.index, ret, invoke.f, invoke.value, answer, invoke.process, outcome == "fail"))
+        found.append(OracleOp(invoke.index, ret, invoke.f, invoke.value, answer, invoke.process, outcome == "fail"))
     return found
 
 
-def linearizable(ops: list[Done], thing: Any) -> bool:
+def linearizable(ops: list[OracleOp], thing: Any) -> bool:
     """Return whether some order explains the operations, by trying all, memoised on the remaining operations and the state."""
     dead: set[tuple[frozenset[int], str]] = set()
 
@@ -192,7 +192,7 @@ class Counter:
         return self.run(state, f, argument)
 
 
-class Line(Values):
+class ListObject(Values):
     """Base class of queue, stack and deque, whose operations work on the ends of a list."""
 
     start: Any = ()
@@ -223,21 +223,21 @@ class Line(Values):
         return self.run(state, f, argument)
 
 
-class Queue(Line):
+class Queue(ListObject):
     puts, takes, peeks = {"enqueue": -1}, {"dequeue": 0}, {"peek": 0}
 
 
-class Stack(Line):
+class Stack(ListObject):
     puts, takes, peeks = {"push": -1}, {"pop": -1}, {"peek": -1}
 
 
-class Deque(Line):
+class Deque(ListObject):
     puts: ClassVar = {"push_front": 0, "push_back": -1}
     takes: ClassVar = {"pop_front": 0, "pop_back": -1}
     peeks: ClassVar = {"peek_front": 0, "peek_back": -1}
 
 
-class PriorityQueue(Line):
+class PriorityQueue(ListObject):
     faults = (0.0, 0.3, 0.6)
     puts, takes, peeks = {"insert": -1}, {"poll": -1}, {"peek": -1}
     pool = (1, 1, 2, 3, 1.0, 2.5)
@@ -264,7 +264,7 @@ class SmallestFirst(PriorityQueue):
     largest = False
 
 
-class UnorderedQueue(Line):
+class UnorderedQueue(ListObject):
     puts, takes, peeks = {"enqueue": -1}, {"dequeue": 0}, {}
 
     def options(self, state, f, argument):
@@ -313,12 +313,12 @@ class SetWithoutReads(Set):
 
 
 # name -> (the object, the checker's model and its settings)
-THINGS: dict[str, tuple[Any, str, dict[str, Any]]] = {
+ORACLE_OBJECTS: dict[str, tuple[Any, str, dict[str, Any]]] = {
     "register": (Register(), "cas-register", {}),
     "observing-register": (Register(), "cas-register", {"failed_cas": "observes"}),
     "multi-register": (MultiRegister(), "multi-register", {}),
     "mutex": (Mutex(), "mutex", {}),
-    "anyones-mutex": (AnyonesMutex(), "mutex", {"holder": "anyone"}),
+    "anyones-mutex": (UnownedMutex(), "mutex", {"holder": "anyone"}),
     "fenced-mutex": (FencedMutex(), "fenced-mutex", {}),
     "lease": (Lease(), "lease", {}),
     "semaphore": (Semaphore(), "semaphore", {}),
@@ -337,7 +337,7 @@ THINGS: dict[str, tuple[Any, str, dict[str, Any]]] = {
 
 def random_history(rng: random.Random, name: str) -> History:
     """Simulate a few clients of an object with randomly chosen bugs, or none."""
-    return Clients(rng, THINGS[name][0]).run()
+    return Clients(rng, ORACLE_OBJECTS[name][0]).run()
 
 
 class Clients:

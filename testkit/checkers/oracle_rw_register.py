@@ -12,12 +12,12 @@ from itertools import pairwise, permutations, product
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
-MOST_ORDERS = 600
+MAX_ORDERS = 600
 
 
-class T(NamedTuple):
+class OracleTxn(NamedTuple):
     call: int
     ret: float
     outcome: str
@@ -45,13 +45,13 @@ class T(NamedTuple):
         return False, None
 
 
-def transactions(history: History) -> list[T]:
+def transactions(history: History) -> list[OracleTxn]:
     found = []
     for invoke, done in history.calls():
         outcome = done.type if done else "info"
         value = done.value if done and outcome != "fail" else invoke.value
         found.append(
-            T(invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, [*map(tuple, value)])
+            OracleTxn(invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, [*map(tuple, value)])
         )
     return found
 
@@ -71,10 +71,10 @@ class Facts:
         self.committed.sort()
         self.finals = {k: [t.final(k) for t in self.committed if t.final(k) is not None] for k in self.keys}
 
-    def _observed(self, t: T) -> bool:
+    def _observed(self, t: OracleTxn) -> bool:
         return any(v in other.reads(k) for k in self.keys for v in t.writes(k) for other in self.committed if other != t)
 
-    def others_reads(self, t: T, k: Any) -> list[Any]:
+    def others_reads(self, t: OracleTxn, k: Any) -> list[Any]:
         """Return the values that a transaction read of a key and did not write itself, including null."""
         return [v for v in t.reads(k) if v not in t.writes(k)]
 
@@ -107,7 +107,7 @@ def phenomena(history: History) -> Counter[str]:
     return +counts
 
 
-def how_many_orders(facts: Facts) -> int:
+def count_orders(facts: Facts) -> int:
     found = 1
     for finals in facts.finals.values():
         for n in range(2, len(finals) + 1):
@@ -115,7 +115,7 @@ def how_many_orders(facts: Facts) -> int:
     return found
 
 
-def keeps(facts: Facts, k: Any, order: tuple[Any, ...], assumption: str) -> bool:
+def satisfies_assumption(facts: Facts, k: Any, order: tuple[Any, ...], assumption: str) -> bool:
     place = {None: -1, **{v: i for i, v in enumerate(order)}}
     touching = [t for t in facts.committed if t.final(k) is not None or facts.others_reads(t, k)]
     pairs = [(t.external(k)[1], t.final(k)) for t in touching if t.external(k)[0] and t.final(k) is not None]
@@ -128,7 +128,7 @@ def keeps(facts: Facts, k: Any, order: tuple[Any, ...], assumption: str) -> bool
     return all(place[a] < place[b] for a, b in pairs if a != b and a in place and b in place)
 
 
-class Line(NamedTuple):
+class VersionOrder(NamedTuple):
     """One order of one key's versions, and the edges that it makes."""
 
     key: Any
@@ -137,16 +137,16 @@ class Line(NamedTuple):
     rw: set[tuple[int, int]]
 
 
-def lines(facts: Facts, k: Any, assumed: tuple[str, ...]) -> list[Line]:
+def list_version_orders(facts: Facts, k: Any, assumed: tuple[str, ...]) -> list[VersionOrder]:
     """Return all orders of a key's versions that satisfy the assumptions."""
     writer = {v: i for i, t in enumerate(facts.committed) for v in t.writes(k)}
     reads = [(i, v) for i, t in enumerate(facts.committed) for v in facts.others_reads(t, k)]
     found = []
     for order in permutations(facts.finals[k]):
-        if all(keeps(facts, k, order, a) for a in assumed):
+        if all(satisfies_assumption(facts, k, order, a) for a in assumed):
             following = dict(pairwise([None, *order]))
             rw = {(i, writer[following[v]]) for i, v in reads if v in following}
-            found.append(Line(k, order, {(writer[a], writer[b]) for a, b in pairwise(order)}, {(a, b) for a, b in rw if a != b}))
+            found.append(VersionOrder(k, order, {(writer[a], writer[b]) for a, b in pairwise(order)}, {(a, b) for a, b in rw if a != b}))
     return found
 
 
@@ -169,13 +169,13 @@ def acyclic(edges: set[tuple[int, int]]) -> bool:
     return True
 
 
-def then(first: set[tuple[int, int]], second: set[tuple[int, int]]) -> set[tuple[int, int]]:
+def compose_relations(first: set[tuple[int, int]], second: set[tuple[int, int]]) -> set[tuple[int, int]]:
     return {(a, d) for a, b in first for c, d in second if b == c}
 
 
 def closure(edges: set[tuple[int, int]]) -> set[tuple[int, int]]:
     found = set(edges)
-    while not (more := then(found, edges)) <= found:
+    while not (more := compose_relations(found, edges)) <= found:
         found |= more
     return found
 
@@ -204,7 +204,7 @@ MODELS = (
 )  # fmt: skip
 
 
-def holding(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
+def find_holding_models(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
     """Return the models in MODELS that hold."""
     facts = Facts(history)
     found = phenomena(history)
@@ -216,7 +216,7 @@ def holding(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
     extra = {"": set(), "strong-session-": process, "strong-": before}
     held: set[str] = set()
     wr = reads_from(facts)
-    for chosen in product(*(lines(facts, k, assumed) for k in facts.keys)):
+    for chosen in product(*(list_version_orders(facts, k, assumed) for k in facts.keys)):
         orders = {line.key: line.order for line in chosen}
         ww = {edge for line in chosen for edge in line.ww}
         rw = {edge for line in chosen for edge in line.rw}
@@ -231,7 +231,7 @@ def holding(history: History, assumed: tuple[str, ...] = ()) -> frozenset[str]:
             if not sound or not acyclic(full):
                 continue
             held.add(prefix + "read-committed")
-            snapshots = acyclic(full | then(full, rw))
+            snapshots = acyclic(full | compose_relations(full, rw))
             if whole and snapshots:
                 held.add(prefix + "snapshot-isolation")
             if acyclic(full | rw):
@@ -251,11 +251,11 @@ def random_history(rng: random.Random) -> History:
     """Return a history of a faulty database or of arbitrary reads, with few enough versions to try all orders."""
     while True:
         history = faulty_store(rng) if rng.random() < 0.6 else arbitrary_reads(rng)
-        if how_many_orders(Facts(history)) <= MOST_ORDERS:
+        if count_orders(Facts(history)) <= MAX_ORDERS:
             return history
 
 
-def _chosen(rng: random.Random, keys: int, counters: Counter[int], longest: int) -> list[list[Any]]:
+def _sample_mops(rng: random.Random, keys: int, counters: Counter[int], longest: int) -> list[list[Any]]:
     mops: list[list[Any]] = []
     for _ in range(rng.randint(1, longest)):
         k = rng.randrange(keys)
@@ -277,7 +277,7 @@ def arbitrary_reads(rng: random.Random) -> History:
     while started < target or open_:
         c = rng.randrange(clients)
         if c not in open_ and started < target:
-            open_[c] = _chosen(rng, keys, counters, 3)
+            open_[c] = _sample_mops(rng, keys, counters, 3)
             ops.append(Op(len(ops), 0, processes[c], "invoke", "txn", open_[c]))
             started += 1
         elif c in open_ and rng.random() < 0.6:
@@ -314,7 +314,7 @@ def faulty_store(rng: random.Random) -> History:
         c = rng.randrange(clients)
         if c not in open_:
             if started < target:
-                mops = _chosen(rng, keys, counters, rng.choice([1, 2, 2, 3]))
+                mops = _sample_mops(rng, keys, counters, rng.choice([1, 2, 2, 3]))
                 emit(processes[c], "invoke", mops)
                 open_[c] = (mops, [], rng.random() < fail)
                 started += 1

@@ -11,7 +11,7 @@ import random
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 MODELS = (
     "serializable",
@@ -24,7 +24,7 @@ MODELS = (
 UNSEEN = "unseen"
 
 
-class T(NamedTuple):
+class OracleTxn(NamedTuple):
     call: int
     ret: float
     outcome: str
@@ -32,7 +32,7 @@ class T(NamedTuple):
     mops: list[tuple[str, Any, Any]]
 
 
-def transactions(history: History) -> list[T]:
+def transactions(history: History) -> list[OracleTxn]:
     """Return the transactions that may have committed."""
     found = []
     for invoke, done in history.calls():
@@ -40,18 +40,18 @@ def transactions(history: History) -> list[T]:
         value = invoke.value if done is None or done.value is None else done.value
         mops = [(f, k, UNSEEN if f == "r" and v is None and outcome == "info" else v) for f, k, v in value]
         if outcome != "fail":
-            found.append(T(invoke.index, done.index if done and outcome == "ok" else float("inf"), outcome, invoke.process, mops))
+            found.append(OracleTxn(invoke.index, done.index if done and outcome == "ok" else float("inf"), outcome, invoke.process, mops))
     return found
 
 
-def precede(txns: list[T], model: str, by_sessions: bool) -> list[set[int]]:
+def list_predecessors(txns: list[OracleTxn], model: str, by_sessions: bool) -> list[set[int]]:
     """Return for each transaction those that must have committed before it starts."""
     real_time = model.startswith(("strict", "strong-snapshot")) and not by_sessions
     sessions = "session" in model or (by_sessions and model.startswith(("strict", "strong")))
     return [{i for i, a in enumerate(txns) if a.ret < b.call and (real_time or (sessions and a.process == b.process))} for b in txns]
 
 
-def runs(txn: T, store: dict[Any, Any]) -> dict[Any, Any] | None:
+def run_txn(txn: OracleTxn, store: dict[Any, Any]) -> dict[Any, Any] | None:
     """Return what a transaction writes if it runs on this state, or None if it would have read something else."""
     local: dict[Any, Any] = {}
     for f, k, v in txn.mops:
@@ -65,7 +65,7 @@ def runs(txn: T, store: dict[Any, Any]) -> dict[Any, Any] | None:
 def holds(history: History, model: str) -> bool:
     """Return whether some order explains the history under the model."""
     txns = transactions(history)
-    before = precede(txns, model, history.by_sessions)
+    before = list_predecessors(txns, model, history.by_sessions)
     must = {i for i, txn in enumerate(txns) if txn.outcome == "ok"}
     if "snapshot" in model:
         return _snapshots(txns, before, must)
@@ -79,7 +79,7 @@ def holds(history: History, model: str) -> bool:
         tried.add((done, tuple(sorted(store.items()))))
         for i, txn in enumerate(txns):
             if i not in done and before[i] <= done:
-                written = runs(txn, store)
+                written = run_txn(txn, store)
                 if written is not None and serial(done | {i}, {**store, **written}):
                     return True
         return False
@@ -87,7 +87,7 @@ def holds(history: History, model: str) -> bool:
     return serial(frozenset(), dict.fromkeys(_keys(txns), None))
 
 
-def truths(history: History) -> dict[str, bool]:
+def check_all_models(history: History) -> dict[str, bool]:
     """Return whether each model holds. Results that follow by implication between the models are not computed again."""
     found: dict[str, bool] = {}
     for model in ("strict-serializable", "snapshot-isolation", *MODELS):
@@ -95,14 +95,14 @@ def truths(history: History) -> dict[str, bool]:
             continue
         found[model] = holds(history, model)
         for other in MODELS:
-            if found[model] and _keeps(model, other):
+            if found[model] and _implies(model, other):
                 found[other] = True
-            if not found[model] and _keeps(other, model):
+            if not found[model] and _implies(other, model):
                 found[other] = False
     return {model: found[model] for model in MODELS}
 
 
-def _keeps(strong: str, weak: str) -> bool:
+def _implies(strong: str, weak: str) -> bool:
     """Return whether every legal order of one model is a legal order of the other."""
 
     def kept(model: str) -> int:
@@ -111,11 +111,11 @@ def _keeps(strong: str, weak: str) -> bool:
     return kept(strong) >= kept(weak) and ("snapshot" not in strong or "snapshot" in weak)
 
 
-def _keys(txns: list[T]) -> list[Any]:
+def _keys(txns: list[OracleTxn]) -> list[Any]:
     return sorted({k for txn in txns for _, k, _ in txn.mops})
 
 
-def _snapshots(txns: list[T], before: list[set[int]], must: set[int]) -> bool:
+def _snapshots(txns: list[OracleTxn], before: list[set[int]], must: set[int]) -> bool:
     tried: set[Any] = set()
     Active = tuple[int, frozenset[Any]]  # a running transaction, and the keys that others have committed since it started
 
@@ -129,7 +129,7 @@ def _snapshots(txns: list[T], before: list[set[int]], must: set[int]) -> bool:
         running = {i for i, _ in active}
         for i, txn in enumerate(txns):
             free = i not in done and i not in running and before[i] <= done
-            if free and runs(txn, store) is not None:
+            if free and run_txn(txn, store) is not None:
                 if not any(f == "w" for f, _, _ in txn.mops):  # nobody sees when it commits
                     works = step(done | {i}, active, store)
                 else:

@@ -10,7 +10,7 @@ from itertools import permutations, product
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from testkit.checkers.oracle_memory import Event, events, program_order, sources, worlds, write_value
+from testkit.checkers.oracle_memory import Event, events, program_order, sources, iter_crash_choices, write_value
 
 GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
 
@@ -66,14 +66,14 @@ def key_keeps(one: Key, guarantee: str, one_order: bool) -> bool:
 
 def keeps_guarantee(history: History, guarantee: str, one_order: bool = False, realtime: bool = False) -> bool:
     """Return whether the guarantee holds on every key, for some choice of crashed operations and of the sources of reads."""
-    for ops in worlds(events(history, False)):
+    for ops in iter_crash_choices(events(history, False)):
         for source in sources(ops):
             if all(key_keeps(Key(ops, source, key, realtime), guarantee, one_order) for key in {op.key for op in ops}):
                 return True
     return False
 
 
-def told_apart(history: History) -> bool:
+def has_unique_values(history: History) -> bool:
     """Return whether every written value is unique and not null."""
     written = [(op.key, repr(write_value(op))) for op in events(history, False) if op.f in ("write", "cas")]
     return len(set(written)) == len(written) and all(value != "None" for _, value in written)

@@ -11,15 +11,15 @@ import random
 from collections import Counter
 from typing import Any, NamedTuple
 
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 NEVER = float("inf")
 VALUES: list[Any] = [1, 2, 3, True, 1.0, "1", [1], None, {"a": 1, "b": [2]}]
 
 
-class Done(NamedTuple):
+class OracleOp(NamedTuple):
     f: str
     call: int
     ret: float
@@ -34,7 +34,7 @@ def name(value: Any) -> str:
     return json.dumps(value, sort_keys=True)
 
 
-def operations(history: History, context: CheckContext) -> list[Done]:
+def operations(history: History, context: CheckContext) -> list[OracleOp]:
     starts = [phase.start for phase in context.phases if phase.name == "final"]
     found = []
     for invoke, done in history.calls():
@@ -42,7 +42,7 @@ def operations(history: History, context: CheckContext) -> list[Done]:
         ret = done.index if done and outcome == "ok" else NEVER
         value = [name(v) for v in (done.value or [])] if invoke.f == "read" and done and outcome == "ok" else name(invoke.value)
         found.append(
-            Done(invoke.f, invoke.index, ret, outcome, invoke.node, value, bool(starts) and invoke.time >= starts[0], invoke.process)
+            OracleOp(invoke.f, invoke.index, ret, outcome, invoke.node, value, bool(starts) and invoke.time >= starts[0], invoke.process)
         )
     return found
 

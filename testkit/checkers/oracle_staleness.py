@@ -8,10 +8,10 @@ from __future__ import annotations
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from testkit.checkers.oracle_memory import Event, events, extensions, same, write_value
+from testkit.checkers.oracle_memory import Event, events, iter_linear_extensions, same, write_value
 
 
-def figures(history: History) -> dict[int, tuple[int, int, int, int] | str]:
+def measure_by_definition(history: History) -> dict[int, tuple[int, int, int, int] | str]:
     """Map each successful read's invocation to its least and greatest versions and ns behind, or to "unsure" or "garbage"."""
     ops = events(history, False)
     found: dict[int, tuple[int, int, int, int] | str] = {}
@@ -30,7 +30,7 @@ def figures(history: History) -> dict[int, tuple[int, int, int, int] | str]:
 def _behind(history: History, read: Event, writes: list[Event], seen: int) -> tuple[int, int, int, int]:
     real_time = {(i, j) for i, a in enumerate(writes) for j, b in enumerate(writes) if a.ret < b.call}
     versions, late = [], []
-    for order in extensions(list(range(len(writes))), real_time):
+    for order in iter_linear_extensions(list(range(len(writes))), real_time):
         newer = order[order.index(seen) + 1 :] if seen >= 0 else order
         acknowledged = [writes[i] for i in newer if writes[i].ret < read.call]
         versions.append(len(acknowledged))

@@ -6,7 +6,7 @@
 from itertools import product
 
 from splitbrain.checkers.total_queue import TotalQueue
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = TotalQueue
@@ -70,14 +70,14 @@ def expected(history, context, options):
             empty = max(empty, invoke.index) if invoke.f == "drain" or not values else empty
     phantoms = [(v, at) for v, at in takes if not any(v == w and call < at for w, call, _ in puts)]
     rest = [take for take in takes if take not in phantoms]
-    duplicates = len(rest) - most_pairs(puts, rest)
+    duplicates = len(rest) - max_matching(puts, rest)
     acked = [put for put in puts if put[2] < NEVER]
     missing, left = [], []
     for v in sorted({v for v, _, _ in puts}):
         mine = [put for put in acked if put[0] == v]
         before = [put for put in mine if put[2] < empty]
-        missing += [v] * (len(before) - most_pairs(before, rest))
-        left += [v] * (len(mine) - most_pairs(mine, rest))
+        missing += [v] * (len(before) - max_matching(before, rest))
+        left += [v] * (len(mine) - max_matching(mine, rest))
     lost = 0 if "drain" in unclear else surely_lost(missing, unclear.count("dequeue"))
     counts = {"lost-write": lost, "phantom-element": len(phantoms), "duplicate-element": duplicates}
     counts = {type_: count for type_, count in counts.items() if count}
@@ -87,7 +87,7 @@ def expected(history, context, options):
     return ("unknown" if missing or left or not something else True), counts
 
 
-def most_pairs(puts, takes):
+def max_matching(puts, takes):
     """Return the size of a maximum matching between puts and takes of the same value that completed after the put began."""
     holder = {}
 

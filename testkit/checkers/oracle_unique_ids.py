@@ -1,12 +1,12 @@
 """A naive oracle for the unique-ids checker, and random services that sometimes return an id twice."""
 
 from splitbrain.checkers.unique_ids import UniqueIds
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = UniqueIds
 TYPES = ["duplicate-id"]
-ODD = [1, 1.0, True, "1", None, [1], {"a": 1}]
+MIXED_TYPE_IDS = [1, 1.0, True, "1", None, [1], {"a": 1}]
 
 
 def random_history(rng):
@@ -18,7 +18,7 @@ def random_history(rng):
         return "generate", None if key is None else {"key": key, "value": None}
 
     def act(asked):
-        fresh = ODD[len(ids)] if odd and len(ids) < len(ODD) else len(ids) + 10
+        fresh = MIXED_TYPE_IDS[len(ids)] if odd and len(ids) < len(MIXED_TYPE_IDS) else len(ids) + 10
         given = rng.choice(ids) if ids and rng.random() < again else fresh
         ids.append(given)
         asked.result = given if asked.value is None else {"key": asked.value["key"], "value": given}

@@ -5,7 +5,7 @@ same change, was invoked before the stream ended, and is not used for another re
 """
 
 from splitbrain.checkers.watch import Watch
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers.interleave import interleave
 
 CHECKER = Watch
@@ -16,7 +16,7 @@ TYPES = [
 FAULTS = ["drop", "twice", "split", "swap", "prev", "create", "filter", "mark", "value", "junk", "early", "number", "late"]
 
 
-class Store:
+class Database:
     """A simulated database with revisions and watch streams. Its faults are sampled once."""
 
     def __init__(self, rng):
@@ -84,7 +84,7 @@ class Store:
 
 
 def random_history(rng):
-    store, keys = Store(rng), ["a", "b", "c"][: rng.randint(1, 3)]
+    store, keys = Database(rng), ["a", "b", "c"][: rng.randint(1, 3)]
 
     def change():
         store.values += 1
@@ -117,7 +117,7 @@ def random_history(rng):
 
 
 def expected(history, context, options):
-    writes, streams = parsed(history)
+    writes, streams = parse_history(history)
     known = {}  # (revision, key) -> [kind, value, sure, begun]
     for f, begun, _, revision, changes in writes:
         for key, (kind, value) in changes.items() if revision is not None else ():
@@ -150,7 +150,7 @@ def expected(history, context, options):
     loose = [(key, value) for _, call, _, revision, changes in writes if revision is None for key, (_, value) in changes.items()
              if (call, key) not in used]  # fmt: skip
     for stream in streams:
-        for type_ in wrong(stream, known, loose, shared):
+        for type_ in find_stream_anomalies(stream, known, loose, shared):
             counts[type_] += 1
     acked = [(call, ret, revision) for _, call, ret, revision, _ in writes if revision is not None]
     counts["revision-order"] = sum(any(a[1] < b[0] and a[2] > b[2] for a in acked) for b in acked)
@@ -161,7 +161,7 @@ def expected(history, context, options):
     return (True if any("key" in item for _, _, _, items in streams for item in items) else "unknown"), counts
 
 
-def parsed(history):
+def parse_history(history):
     """Return the writes as (f, call, ret, revision, {key: (kind, value)}) and the streams as (call, ret, request, items)."""
     writes, streams = [], []
     for invoke, done in history.calls():
@@ -181,7 +181,7 @@ def parsed(history):
     return writes, streams
 
 
-def wrong(stream, known, loose, shared):
+def find_stream_anomalies(stream, known, loose, shared):
     """Yield an anomaly type for each wrongly delivered or missing event of one stream."""
     _, _, asked, items = stream
     events = [item for item in items if "key" in item]

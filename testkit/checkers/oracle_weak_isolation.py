@@ -9,13 +9,13 @@ from itertools import product
 from typing import NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 LEVELS = ("read-committed", "read-atomic", "causal")
 START = "start"  # the initial state
 
 
-class T(NamedTuple):
+class OracleTxn(NamedTuple):
     number: int
     process: int
     outcome: str
@@ -30,11 +30,11 @@ def transactions(history):
     for number, call in enumerate(history.calls()):
         mops = call.completion.value if call.outcome == "ok" else call.invoke.value
         mops = [[f, json.dumps(k), json.dumps(v)] for f, k, v in mops]
-        found.append(T(number, call.invoke.process, call.outcome, mops, {k: v for f, k, v in mops if f == "w"}))
+        found.append(OracleTxn(number, call.invoke.process, call.outcome, mops, {k: v for f, k, v in mops if f == "w"}))
     return found
 
 
-def explanations(txns, reader, at):
+def list_possible_writers(txns, reader, at):
     """Return the possible writers of a read: transactions that did not fail and wrote the value last, and START for null."""
     _, key, value = reader.mops[at]
     found = [t.number for t in txns if t is not reader and t.outcome != "fail" and t.finals.get(key) == value]
@@ -54,14 +54,14 @@ def external(txn, wrong_too=False):
     return places
 
 
-def keeps(history, level, sessions=True, first=False):
+def satisfies_level(history, level, sessions=True, first=False):
     """Return whether some choice of committed transactions, writers and order satisfies the level."""
     txns = transactions(history)
     readers = [(t, at) for t in txns if t.outcome == "ok" for at in external(t) or ()]
     if any(t.outcome == "ok" and external(t) is None for t in txns):
         return False
     crashed = [t for t in txns if t.outcome == "info"]
-    for chosen in product(*(explanations(txns, t, at) for t, at in readers)):
+    for chosen in product(*(list_possible_writers(txns, t, at) for t, at in readers)):
         for happened in product([True, False], repeat=len(crashed)):
             gone = {t.number for t, did in zip(crashed, happened, strict=True) if not did} | {t.number for t in txns if t.outcome == "fail"}
             if gone.isdisjoint(chosen):
@@ -88,7 +88,7 @@ def relation(txns, reads, level, sessions, first):
                 known.add((a.number, b.number))
     session = set(known)
     known |= {(writer, reader) for reader, _, _, writer in reads}
-    causes = closed(known) if level == "causal" else known
+    causes = transitive_closure(known) if level == "causal" else known
     must = set(known)
     for reader, at, key, t1 in reads:
         for t2 in [START, *(t.number for t in txns if key in t.finals)]:
@@ -105,7 +105,7 @@ def relation(txns, reads, level, sessions, first):
     return must
 
 
-def closed(pairs):
+def transitive_closure(pairs):
     """Return the transitive closure."""
     after = {a: {b for c, b in pairs if c == a} for a, _ in pairs}
     while True:
@@ -119,7 +119,7 @@ def closed(pairs):
 def shortest_cycle(history, level, sessions, first):
     """Return the length of the shortest cycle of the relation, or 0. No read may have several possible writers."""
     txns = transactions(history)
-    found = [(t, at, explanations(txns, t, at)) for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True)]
+    found = [(t, at, list_possible_writers(txns, t, at)) for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True)]
     reads = [(t.number, at, t.mops[at][1], who[0]) for t, at, who in found if who]
     read = {writer for _, _, _, writer in reads}
     pairs = relation([t for t in txns if t.outcome == "ok" or t.number in read], reads, level, sessions, first)
@@ -146,10 +146,10 @@ def _extend(placed, everyone, must, failed):
     return False
 
 
-def unclear(history):
+def has_ambiguous_read(history):
     """Return whether some read has several possible writers."""
     txns = transactions(history)
-    return any(len(explanations(txns, t, at)) > 1 for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True))
+    return any(len(list_possible_writers(txns, t, at)) > 1 for t in txns if t.outcome == "ok" for at in external(t, wrong_too=True))
 
 
 KEYS = (1, "1", 2)

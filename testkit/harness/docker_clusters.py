@@ -8,15 +8,15 @@ from pathlib import Path
 import docker
 import pytest
 
-from splitbrain.harness.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
 
 TOP = Path(__file__).parents[2]
 
 
-def why_not():
+def docker_unavailable_reason():
     """Return why Docker is unavailable here, or "" if it is available."""
     try:
         docker.from_env(timeout=5).close()
@@ -30,7 +30,7 @@ def images():
     DockerCluster.prepare(Echo({}), False, print)
 
 
-def make(tmp, run_id, target=None, **more):
+def make_cluster(tmp, run_id, target=None, **more):
     """Return a cluster that is not up yet, and that collects its events in `.events`."""
     events = []
     nodes = [] if more.get("attach") else [Node(f"n{i + 1}", i) for i in range(3)]
@@ -55,7 +55,7 @@ async def until(condition, seconds):
         await asyncio.sleep(0.02)
 
 
-def left_of(client, run_id):
+def leftovers_of(client, run_id):
     """Return the names of the objects that have a run's label."""
     wanted = {"label": f"splitbrain.run={run_id}"}
     kinds = (client.containers.list(all=True, filters=wanted), client.networks.list(filters=wanted), client.volumes.list(filters=wanted))

@@ -15,7 +15,7 @@ import time
 from itertools import repeat
 from pathlib import Path
 
-PORT, PEERS = 7000, 7001
+PORT, PEER_PORT = 7000, 7001
 config = json.loads(Path(sys.argv[1]).read_text())
 starts = Path(config["data"]) / "starts"
 number = int(starts.read_text()) + 1 if starts.exists() else 1
@@ -30,12 +30,12 @@ if os.fork() == 0:
 libc, raw, gettime = ctypes.CDLL(None), (ctypes.c_long * 2)(), {"x86_64": 228, "aarch64": 113}[os.uname().machine]
 
 
-def skew():
+def measure_skew_ns():
     libc.syscall(gettime, 0, raw)
     return time.time_ns() - (raw[0] * 10**9 + raw[1])
 
 
-def spin(seconds):
+def measure_cpu_share(seconds):
     """Spin for this many seconds, and return the share of a CPU that it got."""
     begin, used = time.monotonic(), time.process_time()
     while time.monotonic() - begin < seconds:
@@ -43,7 +43,7 @@ def spin(seconds):
     return (time.process_time() - used) / (time.monotonic() - begin)
 
 
-def take(megabytes):
+def allocate_megabytes(megabytes):
     """Allocate up to this many MB, a quarter at a time, and return how many it got."""
     kept = []
     try:  # in one call: a loop's own pages would thrash for minutes before the OOM killer acts
@@ -53,7 +53,7 @@ def take(megabytes):
     return len(kept) / 4
 
 
-def opens(_):
+def try_open(_):
     """Open a file, and return "a descriptor" or the name of the error."""
     try:
         os.close(os.open("/dev/null", os.O_RDONLY))
@@ -62,12 +62,12 @@ def opens(_):
     return "a descriptor"
 
 
-def priorities(_):
+def list_priorities(_):
     """Return the scheduling policy and nice value of each thread."""
     return [[os.sched_getscheduler(tid), os.getpriority(os.PRIO_PROCESS, tid)] for tid in map(int, os.listdir("/proc/self/task"))]
 
 
-def names(_):
+def query_dns(_):
     """Send a reverse lookup of a peer's address to the name server, and return how it ended."""
     lines = [line.split() for line in Path("/etc/resolv.conf").read_text().splitlines()]
     server = next((words[1] for words in lines if words[:1] == ["nameserver"]), "127.0.0.1")  # as resolvers do
@@ -84,17 +84,17 @@ def names(_):
         asker.close()
 
 
-DOES = {"spin": spin, "take": take, "open": opens, "threads": priorities, "names": names}
+PROBES = {"spin": measure_cpu_share, "take": allocate_megabytes, "open": try_open, "threads": list_priorities, "names": query_dns}
 server = socket.create_server((config.get("at", "0.0.0.0"), PORT))
 udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-udp.bind((config.get("at", "0.0.0.0"), PEERS))
+udp.bind((config.get("at", "0.0.0.0"), PEER_PORT))
 clients, heard, beat = [], {}, 0.0
 while True:
     if time.monotonic() - beat > 0.02:
         beat = time.monotonic()
         for address in config["peers"].values():
             try:
-                udp.sendto(config["me"].encode(), (address, PEERS))
+                udp.sendto(config["me"].encode(), (address, PEER_PORT))
             except OSError:
                 pass
     for ready in select.select([server, udp, *clients], [], [], 0.02)[0]:
@@ -107,11 +107,11 @@ while True:
             try:
                 word = ready.recv(99).decode().strip()
                 if word:
-                    state = {"me": config["me"], "starts": number, "heard": heard, "skew_ns": skew(), "env": os.environ.get("GREETING")}
+                    state = {"me": config["me"], "starts": number, "heard": heard, "skew_ns": measure_skew_ns(), "env": os.environ.get("GREETING")}
                     state |= {"mono": time.monotonic(), "since": since}
                     what, _, how_much = word.partition(" ")
-                    if what in DOES:
-                        state["did"] = DOES[what](float(how_much or 0))
+                    if what in PROBES:
+                        state["did"] = PROBES[what](float(how_much or 0))
                     ready.send(json.dumps(state).encode() + b"\n")
             except OSError:
                 word = ""

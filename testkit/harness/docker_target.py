@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import ClassVar
 
-from splitbrain.harness.target import Recipe, Service, Target
+from splitbrain.harness.core.protocols.target import Recipe, Service, Target
 
-PORT, PEERS = 7000, 7001
+PORT, PEER_PORT = 7000, 7001
 PROGRAM = Path(__file__).with_name("docker_node.py")
 
 
@@ -30,12 +30,12 @@ class Echo(Target):
 
     async def ready(self, access):
         try:
-            return None if await ask(access.site, access.node) else "the connection ended"
+            return None if await query_node(access.site, access.node) else "the connection ended"
         except OSError as error:  # includes TimeoutError
             return str(error) or "no answer"
 
 
-async def ask(site, node, word="?", port=PORT):
+async def query_node(site, node, word="?", port=PORT):
     """Return a node's state, {"me", "starts", "heard": {peer: count}, "skew_ns", ...}, or None if it closed the connection."""
     reader, writer = await asyncio.wait_for(asyncio.open_connection(*site.endpoint(node, port)), 2)
     try:

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import make_ready, recipe_tag
-from splitbrain.harness.target import Recipe, Target
+from splitbrain.harness.clusters.docker.images import ensure_images, recipe_tag
+from splitbrain.harness.core.protocols.target import Recipe, Target
 
 LABEL = "splitbrain-test-ssh"
 CAPABILITIES = ["NET_ADMIN", "SYS_PTRACE", "SYS_NICE"]  # added to Docker's defaults, to match root on a real machine
@@ -26,7 +26,7 @@ DISKS = {  # extra settings for hosts that create file systems, on a disk outsid
     "security_opt": ["seccomp=unconfined", "apparmor=unconfined"],
     "volumes": ["/var/tmp"],
 }
-START = r"""
+START_SCRIPT = r"""
 import os, subprocess
 def sh(text): subprocess.run(["sh", "-ec", text], check=True)
 sh('''mkdir -p /run/sshd /root/.ssh; rm -f /etc/ssh/ssh_host_*; ssh-keygen -q -t ed25519 -N "" -f /etc/ssh/ssh_host_ed25519_key
@@ -47,7 +47,7 @@ subprocess.Popen(["/usr/sbin/sshd", "-D", "-e", "-o", "PasswordAuthentication=ye
 while True: os.wait()
 """
 
-LEFT = r"""
+LIST_LEFTOVERS_SCRIPT = r"""
 import glob, os, subprocess
 print(*glob.glob("/var/tmp/splitbrain-*"), *glob.glob("/var/tmp/.splitbrain-*"), sep="\n")
 tables = subprocess.run(["nft", "list", "tables"], capture_output=True, text=True).stdout
@@ -79,13 +79,13 @@ def prepare():
     tag = recipe_tag(target, target.recipe())
     try:
         if not engine.image_id(tag):
-            make_ready(engine, target, False, print)
+            ensure_images(engine, target, False, print)
     finally:
         engine.close()
     return tag
 
 
-def until_said(run, name, script, mark, limit_s=20):
+def run_until_output(run, name, script, mark, limit_s=20):
     """Run a script until its output contains `mark`, and return that. The Engine sometimes loses a short command's output."""
     deadline = time.monotonic() + limit_s
     while mark not in (said := run(name, script)):
@@ -123,7 +123,7 @@ class Hosts:
         for name in ("n1", "n2", "n3"):
             self.containers[name] = self.client.containers.run(
                 image,
-                ["python3", "-c", START],
+                ["python3", "-c", START_SCRIPT],
                 name=f"{self.name}-{name}",
                 hostname=name,
                 network=self.name,
@@ -141,7 +141,7 @@ class Hosts:
             container.reload()
             self.addresses[name] = container.attrs["NetworkSettings"]["Networks"][self.name]["IPAddress"]
         self._await_sshd()
-        keys = {name: until_said(self.run, name, "cat /etc/ssh/ssh_host_ed25519_key.pub", "ssh-").split()[:2] for name in self.containers}
+        keys = {name: run_until_output(self.run, name, "cat /etc/ssh/ssh_host_ed25519_key.pub", "ssh-").split()[:2] for name in self.containers}
         known = "".join(f"{self.addresses[name]} {kind} {key}\n" for name, (kind, key) in keys.items())
         (self.home / ".ssh" / "known_hosts").write_text(known)
         blocks = [f"Host {name}\n  HostName {self.addresses[name]}\n  User {'op' if name == 'n2' else 'root'}\n" for name in keys]
@@ -149,7 +149,7 @@ class Hosts:
 
     def _await_sshd(self):
         for name in self.containers:
-            until_said(self.run, name, "ss -Hltn 'sport = :22'", "LISTEN")
+            run_until_output(self.run, name, "ss -Hltn 'sport = :22'", "LISTEN")
 
     def enter(self, name):
         """Return the command prefix that runs a local command in a host's network namespace."""
@@ -168,7 +168,7 @@ class Hosts:
 
     def left(self):
         """Return the directories, tables and processes that runs have left on the hosts."""
-        said = {name: until_said(self.python, name, LEFT, "looked").splitlines() for name in self.containers}
+        said = {name: run_until_output(self.python, name, LIST_LEFTOVERS_SCRIPT, "looked").splitlines() for name in self.containers}
         return [f"{name}: {line}" for name, lines in said.items() for line in lines if line not in ("", "looked")]
 
     def python(self, name, program):

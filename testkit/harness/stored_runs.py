@@ -5,17 +5,17 @@ import json
 from splitbrain.harness.store.plan import Plan, write_plan
 
 S = 1_000_000_000
-EVIL = "<script>document.title='HACKED'</script><img src=x onerror=\"document.title='HACKED'\">\x1b[31m|`*_[x](javascript:1)"
+HOSTILE_TEXT = "<script>document.title='HACKED'</script><img src=x onerror=\"document.title='HACKED'\">\x1b[31m|`*_[x](javascript:1)"
 
 
-def stored(folder, count, over_s=28):
+def write_stored_run(folder, count, over_s=28):
     """Write a run of `count` operations on 64 registers with hostile names, under a partition. One read in the middle is stale."""
     folder.mkdir(parents=True)
     write_plan(Plan("quorum_store", workload="register", seed=1), folder / "plan.toml")
     cut = {"pairs": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]}
     rows, values = [], {}
     for number in range(count):
-        key, time = f"{EVIL}{number % 64}", int((1 + number / count * (over_s - 2)) * S)
+        key, time = f"{HOSTILE_TEXT}{number % 64}", int((1 + number / count * (over_s - 2)) * S)
         if number < 128 or number % 5 == 0:
             values[key] = values.get(key, 0) + 1
             f, asked, given = "write", values[key], values[key]
@@ -41,7 +41,7 @@ def stored(folder, count, over_s=28):
             lines[-1]["value"] = {"of": begun}
     (folder / "history.jsonl").write_text("".join(json.dumps(line) + "\n" for line in lines))
     (folder / "logs" / "n1").mkdir(parents=True)
-    (folder / "logs" / "n1" / "service.log").write_text(f"00:00:10.000 {EVIL} became leader\n")
+    (folder / "logs" / "n1" / "service.log").write_text(f"00:00:10.000 {HOSTILE_TEXT} became leader\n")
     events = [
         {"event": "start", "wall_ns": 0},
         {"event": "nodes", "nodes": ["n1", "n2", "n3"]},

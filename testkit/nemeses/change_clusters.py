@@ -12,24 +12,24 @@ from base64 import b64decode, b64encode
 from pathlib import Path
 from random import Random
 
-from splitbrain.harness.cluster import ClusterSpec
-from splitbrain.harness.fault import Running, View
-from splitbrain.harness.readiness import await_node
-from splitbrain.harness.registry import find
-from splitbrain.harness.setup import make_target
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.readiness import await_node
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Node
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.nemeses.membership import Membership
-from splitbrain.nemeses.schedule.parameters import parameters
+from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.upgrade import Upgrade
-from testkit.nemeses.disk_clusters import on
+from testkit.nemeses.disk_clusters import run_on_cluster
 
 NAMES = ["n1", "n2", "n3"]
 CLIENT, PEER = 2379, 2380
 KEY, VALUE = "kept", "since before"
 
 
-def http(cluster, node, path, body=None):
+def http_request(cluster, node, path, body=None):
     """Send a plain HTTP request to a member. Return its JSON reply, or None if it does not answer."""
     host, port = cluster.endpoint(cluster.nodes[NAMES.index(node)], CLIENT)
     data = None if body is None else json.dumps(body).encode()
@@ -40,7 +40,7 @@ def http(cluster, node, path, body=None):
         return None
 
 
-def text(words):
+def to_base64(words):
     return b64encode(words.encode()).decode()
 
 
@@ -52,7 +52,7 @@ class Tour:
         self.running = Running(target, cluster, lambda name: Access(cluster.nodes[NAMES.index(name)], cluster, target.opt, 2.0))
 
     async def ask(self, node, path, body=None):
-        return await asyncio.to_thread(http, self.cluster, node, path, body)
+        return await asyncio.to_thread(http_request, self.cluster, node, path, body)
 
     async def versions(self):
         return [(await self.ask(node, "version"))["etcdserver"] for node in NAMES]
@@ -64,7 +64,7 @@ class Tour:
 
     async def has_value(self, node):
         """Return True if this member's own copy still has the value that was written at the start."""
-        found = await self.ask(node, "v3/kv/range", {"key": text(KEY), "serializable": True})
+        found = await self.ask(node, "v3/kv/range", {"key": to_base64(KEY), "serializable": True})
         return found and [b64decode(pair["value"]).decode() for pair in found.get("kvs", ())] == [VALUE]
 
     async def inject(self, fault, token, targets):
@@ -72,7 +72,7 @@ class Tour:
             return ()
 
         view = View(NAMES, {}, no_primaries, Random(7), 1.5, running=self.running)
-        outcome = await fault.inject(self.cluster.plane, token, targets, parameters(fault, {}, "a test", failover_s=1.5), view)
+        outcome = await fault.inject(self.cluster.plane, token, targets, parse_parameters(fault, {}, "a test", failover_s=1.5), view)
         assert outcome.result == "injected", (fault.name, outcome)
         return outcome.evidence
 
@@ -88,7 +88,7 @@ class Tour:
         for node in self.cluster.nodes:
             assert await await_node(self.target, self.cluster, self.running.access(node.name), 30) == ""
         mechanisms = await self.cluster.plane.mechanisms()
-        await self.ask("n1", "v3/kv/put", {"key": text(KEY), "value": text(VALUE)})
+        await self.ask("n1", "v3/kv/put", {"key": to_base64(KEY), "value": to_base64(VALUE)})
         before, upgrade, membership = await self.versions(), Upgrade(), Membership()
         await self.inject(upgrade, "1", NAMES)
         during = await self.versions()
@@ -104,7 +104,7 @@ class Tour:
         yield self.row(membership, mechanisms, measured, {"members": await self.members(), "kept": await self.has_value("n3")})
 
 
-async def figures(cls, folder, **reached):
+async def print_rows(cls, folder, **reached):
     """Print the rows for one cluster as they are measured. `reached` holds extra arguments for ClusterSpec."""
     target, events = make_target(Plan("etcd")), []
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
@@ -131,4 +131,4 @@ if __name__ == "__main__":
     etcd = make_target(Plan("etcd"))
     for version in etcd.versions:  # before entering the cluster's sandbox, which has no network
         find("clusters", sys.argv[1]).prepare(etcd.at(version), False, lambda words: print(words, file=sys.stderr))
-    sys.exit(on(sys.argv[1], sys.argv[2], figures))
+    sys.exit(run_on_cluster(sys.argv[1], sys.argv[2], print_rows))

@@ -30,7 +30,7 @@ func main() {
 """
 
 
-class Lines:
+class ClockPrinter:
     """A program that answers each line with its time."""
 
     def __init__(self, *command, **more):
@@ -66,7 +66,7 @@ class Redis:
         return int(words[2]) + int(words[4]) / 1e6
 
 
-def program(name, tmp_path):
+def start_program(name, tmp_path):
     need = {"redis": "redis-server", "java": "javac", "node": "node", "go": "go", "python": sys.executable}[name]
     if shutil.which(need) is None:
         pytest.skip(f"{need} is not installed here")
@@ -75,15 +75,15 @@ def program(name, tmp_path):
     if name == "java":
         (tmp_path / "Clock.java").write_text(JAVA)
         subprocess.run(["javac", "Clock.java"], cwd=tmp_path, check=True)
-        return Lines("java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-cp", str(tmp_path), "Clock")
+        return ClockPrinter("java", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-cp", str(tmp_path), "Clock")
     if name == "go":
         (tmp_path / "clock.go").write_text(GO)
         env = {"CGO_ENABLED": "0", "HOME": str(tmp_path), "PATH": "/usr/bin:/bin:/usr/local/go/bin", "GOFLAGS": "-mod=mod"}
         subprocess.run([shutil.which("go"), "build", "-o", "clock", "clock.go"], cwd=tmp_path, check=True, env=env)
-        return Lines(str(tmp_path / "clock"))
-    return Lines("node", "-e", NODE) if name == "node" else Lines(sys.executable, "-c", PYTHON)
+        return ClockPrinter(str(tmp_path / "clock"))
+    return ClockPrinter("node", "-e", NODE) if name == "node" else ClockPrinter(sys.executable, "-c", PYTHON)
 
 
-def apart(said):
+def measure_offset(said):
     """Return how far the program's clock is ahead of the true time, in seconds."""
     return median(said.now() - time.time() for _ in range(5))

@@ -13,11 +13,11 @@ import time
 from pathlib import Path
 from random import Random
 
-from splitbrain.harness.cluster import ClusterSpec, Ssh
-from splitbrain.harness.fault import View
-from splitbrain.harness.planes.disks import OWN_VOLUME
-from splitbrain.harness.registry import find
-from splitbrain.harness.target import Node, Recipe, Service, Target
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.chunks import Chunks
 from splitbrain.nemeses.disk_eio import DiskEio
@@ -46,7 +46,7 @@ class DiskWriter(Target):
         return Service([site.program("python3"), "-I", "-u", site.file("writer.py"), site.data(node)])
 
 
-class Seen:
+class ServiceLog:
     """Reads a node's service log."""
 
     def __init__(self, logs, node):
@@ -88,7 +88,7 @@ async def until(condition, seconds=15):
         await asyncio.sleep(0.02)
 
 
-async def nobody():
+async def no_primaries():
     return ()
 
 
@@ -97,7 +97,7 @@ class Tour:
 
     def __init__(self, cluster, logs):
         self.cluster, self.plane = cluster, cluster.plane
-        self.logs = {name: Seen(logs, name) for name in NAMES}
+        self.logs = {name: ServiceLog(logs, name) for name in NAMES}
         self.n1 = self.logs["n1"]
         self.tokens = iter(range(1, 100))
 
@@ -113,7 +113,7 @@ class Tour:
 
     async def inject(self, fault, targets, **params):
         token = str(next(self.tokens))
-        view = View(NAMES, {}, nobody, Random(7), 1.0)
+        view = View(NAMES, {}, no_primaries, Random(7), 1.0)
         outcome = await fault.inject(self.plane, token, targets, {**fault.params, **params}, view)
         assert outcome.result == "injected", (fault.name, outcome.why)
         return token, outcome.evidence
@@ -190,7 +190,7 @@ class Tour:
         return self.row(fault, measured, {"damage_stays": await self.cluster.get("n3", path) == now})
 
 
-async def figures(cls, folder, **reached):
+async def print_rows(cls, folder, **reached):
     """Print the rows for one cluster, and check that nothing is left behind. `reached` holds extra arguments for ClusterSpec."""
     folder = Path(folder)
     DiskWriter.program = folder / "writer.py"
@@ -200,7 +200,7 @@ async def figures(cls, folder, **reached):
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
     spec = ClusterSpec(
         DiskWriter({}), {}, nodes, run_id, folder / "logs", folder / "work",
-        lambda kind, fields: events.append((kind, dict(fields))), lambda words: print(words, file=sys.stderr), needs=OWN_VOLUME, **reached,
+        lambda kind, fields: events.append((kind, dict(fields))), lambda words: print(words, file=sys.stderr), needs=EFFECTS_NEEDING_VOLUME, **reached,
     )  # fmt: skip
     cls.prepare(spec.target, False, lambda words: print(words, file=sys.stderr))
     cluster = cls(spec)
@@ -219,7 +219,7 @@ async def figures(cls, folder, **reached):
     return 0
 
 
-def on(name, folder, figures):
+def run_on_cluster(name, folder, figures):
     """Run `figures` on the named cluster. For ssh, create hosts first, and check afterwards that nothing is left on them."""
     if name != "ssh":
         cls = find("clusters", name)
@@ -237,4 +237,4 @@ def on(name, folder, figures):
 
 
 if __name__ == "__main__":
-    sys.exit(on(sys.argv[1], sys.argv[2], figures))
+    sys.exit(run_on_cluster(sys.argv[1], sys.argv[2], print_rows))

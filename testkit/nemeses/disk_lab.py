@@ -16,10 +16,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.cluster import Place, Status
+from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.target import Node
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.target import Node
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"
 
@@ -50,7 +50,7 @@ while True:
 """
 
 
-def why_not():
+def skip_reason():
     """Return why disk faults cannot be tested on this machine, or "" if they can."""
     if os.geteuid() != 0:
         return "needs root: it makes file systems on loop devices"
@@ -62,7 +62,7 @@ def why_not():
     return "" if os.access("/dev/loop-control", os.W_OK) else "no loop devices"
 
 
-needs_disks = pytest.mark.skipif(bool(why_not()), reason=why_not() or "disks")
+needs_disks = pytest.mark.skipif(bool(skip_reason()), reason=skip_reason() or "disks")
 
 
 class Writer:
@@ -144,7 +144,7 @@ class DiskLab:
     async def place(self, node):
         status = await self.status(node)
         netns = f"/proc/{self.holder.pid}/ns/net"
-        return Place(status.pids, netns, [], {}, "", self.data(node), self.disk(node), self.devices[node])
+        return NodeLocation(status.pids, netns, [], {}, "", self.data(node), self.disk(node), self.devices[node])
 
     async def kill(self, nodes):
         for node in nodes:

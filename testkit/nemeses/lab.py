@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.cluster import Place, Status
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
+from splitbrain.harness.core.protocols.target import Node
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"
 NET = "198.18.77."
@@ -68,7 +68,7 @@ while True:
 """.replace("PREFIX", NET)
 
 
-def why_not():
+def skip_reason():
     """Return why the lab cannot be built on this machine, or "" if it can."""
     if os.geteuid() != 0:
         return "needs root: it makes network namespaces"
@@ -76,7 +76,7 @@ def why_not():
     return f"{', '.join(missing)} not installed" if missing else ""
 
 
-needs_lab = pytest.mark.skipif(bool(why_not()), reason=why_not() or "lab")
+needs_lab = pytest.mark.skipif(bool(skip_reason()), reason=skip_reason() or "lab")
 
 
 class Lab:
@@ -154,7 +154,7 @@ class Lab:
         service = self.services[node]
         pids = [service.pid] if service.poll() is None else []
         addresses = [("lab", NET + node[1:]), ("lab", f"fd77::{node[1:]}")]
-        return Place(pids, self.netns(node), addresses, {"lab": "lab0"})
+        return NodeLocation(pids, self.netns(node), addresses, {"lab": "lab0"})
 
     def places(self):
         """Return each node's place, in the agent's JSON format."""

@@ -7,7 +7,7 @@ import json
 import subprocess
 import sys
 
-FAR = """
+ECHO_SCRIPT = """
 import select, socket, sys
 address = sys.argv[1]
 family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -32,7 +32,7 @@ while True:
             else: others.remove(ready); ready.close()
 """
 
-NEAR = """
+MEASURE_SCRIPT = """
 import json, select, socket, struct, sys, time
 address, what, number = sys.argv[1], sys.argv[2], int(sys.argv[3])
 family = socket.AF_INET6 if ":" in address else socket.AF_INET
@@ -78,12 +78,12 @@ print(json.dumps({"udp": udp, "tcp": tcp, "bulk": bulk}[what](number)))
 """
 
 
-class Far:
+class EchoServer:
     """A context manager that runs the echo server at the far end."""
 
     def __init__(self, enter, address):
         self.address = address
-        self.process = subprocess.Popen([*enter, sys.executable, "-I", "-c", FAR, address], stdout=subprocess.PIPE, text=True)
+        self.process = subprocess.Popen([*enter, sys.executable, "-I", "-c", ECHO_SCRIPT, address], stdout=subprocess.PIPE, text=True)
         assert self.process.stdout.readline() == "ready\n"
 
     def __enter__(self):
@@ -94,9 +94,9 @@ class Far:
         self.process.wait()
 
 
-def ask(enter, address, what, number, quiet_s=0.3, python=sys.executable):
+def measure_link(enter, address, what, number, quiet_s=0.3, python=sys.executable):
     """Measure the link from the near end. `what` is "udp" (`number` datagrams), "tcp" (round trips) or "bulk" (bytes)."""
-    command = [*enter, python, "-I", "-c", NEAR, address, what, str(number), str(quiet_s)]
+    command = [*enter, python, "-I", "-c", MEASURE_SCRIPT, address, what, str(number), str(quiet_s)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     return json.loads(done.stdout)

@@ -22,21 +22,21 @@ from typing import Any, NamedTuple
 import docker
 import pytest
 
-from splitbrain.harness import registry
-from splitbrain.harness.clients.plane import ClientPlane
-from splitbrain.harness.cluster import Attach, ClusterSpec, Ssh
+from splitbrain.harness.core import registry
+from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Ssh
 from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import Running, View
-from splitbrain.harness.target import Access, Node
-from splitbrain.nemeses.schedule.parameters import parameters
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.harness.docker_target import PORT, Echo
 
 NAMES = ["n1", "n2", "n3"]
-SOON_S, LATER_S = 0.4, 15.0
+SHORT_TIMEOUT_S, LONG_TIMEOUT_S = 0.4, 15.0
 
 
-class Line:
+class NodeConnection:
     """A persistent connection to a node, which could not accept a new one under a descriptor limit."""
 
     def __init__(self, cluster, node):
@@ -58,7 +58,7 @@ class Line:
 
     async def until(self):
         """Retry until the node replies, and return the reply."""
-        end = time.monotonic() + LATER_S
+        end = time.monotonic() + LONG_TIMEOUT_S
         while True:
             try:
                 return await self.ask()
@@ -72,7 +72,7 @@ class Line:
         self.writer = None
 
 
-class Look(NamedTuple):
+class Observation(NamedTuple):
     """A measurement (`at`), its format (`words`), and what it must show during the fault (`bites`) and afterwards (`over`)."""
 
     at: Callable[["Tour"], Awaitable[Any]]
@@ -81,7 +81,7 @@ class Look(NamedTuple):
     over: Callable[[Any], bool]
 
 
-async def heard(tour, number=10):
+async def count_greetings(tour, number=10):
     """Return how many greetings n2 receives from (n1, n3) while it receives `number` from n3."""
     first = (await tour.lines["n2"].until())["heard"]
     while True:
@@ -96,7 +96,7 @@ async def answers(tour):
     """Report whether n1 answers, and how often its service has started. n2 must always answer."""
     await tour.lines["n2"].until()
     try:
-        return f"an answer, by start {(await tour.lines['n1'].ask(within_s=SOON_S))['starts']} of its service"
+        return f"an answer, by start {(await tour.lines['n1'].ask(within_s=SHORT_TIMEOUT_S))['starts']} of its service"
     except OSError:
         return "no answer"
 
@@ -126,7 +126,7 @@ async def memory(tour):
         return "it is ended"
 
 
-async def does(tour, what):
+async def request_action(tour, what):
     await tour.lines["n1"].until()
     return (await tour.lines["n1"].ask(what))["did"]
 
@@ -135,7 +135,7 @@ async def priorities(tour):
     """Return how many different priorities n1's threads have within half a second, and the last ones."""
     seen = []
     for _ in range(10):
-        seen.append(str(await does(tour, "threads")))
+        seen.append(str(await request_action(tour, "threads")))
         await asyncio.sleep(0.05)
     return len(set(seen)), seen[-1]
 
@@ -152,7 +152,7 @@ async def answering(lines):
 
     async def one(line):
         with contextlib.suppress(OSError):
-            return bool(await line.ask(within_s=SOON_S))
+            return bool(await line.ask(within_s=SHORT_TIMEOUT_S))
         return False
 
     reply = await asyncio.gather(*map(one, lines.values()))
@@ -160,8 +160,8 @@ async def answering(lines):
 
 
 HEARS = "n2 hears {0} greetings of n1 while it hears {1} of n3"
-ANSWER = Look(answers, "a question to the node: {}", lambda reply: reply == "no answer", lambda reply: reply != "no answer")
-NAME = Look(lambda tour: does(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__)
+ANSWER = Observation(answers, "a question to the node: {}", lambda reply: reply == "no answer", lambda reply: reply != "no answer")
+NAME = Observation(lambda tour: request_action(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__)
 WALL = "its wall clock is {0:+.3f} s off, at a rate of {1:.2f}"
 SHARES = "a busy node gets {0:.1%} of a CPU, another one beside it {1:.0%}"
 THREADS = "priorities of its thread, seen within 0.5 s: {0}; policy and nice at last: {1}"
@@ -170,37 +170,37 @@ REACHED = "the run's clients that belong to n1 reach {0}, those of n2 {1}; every
 
 def clients_reach(of_1, of_2):
     """Expect the clients of n1 and n2 to reach these nodes during the fault, and all nodes afterwards."""
-    return Look(reached, REACHED, [of_1, of_2].__eq__, ["all", "all"].__eq__)
+    return Observation(reached, REACHED, [of_1, of_2].__eq__, ["all", "all"].__eq__)
 
 
-LASTING: dict[str, tuple[dict[str, Any], Look]] = {  # "fault[, variant]" -> (parameters, observation)
-    "partition": ({}, Look(heard, HEARS, lambda n: n[0] == 0, lambda n: n[0] > n[1] / 2)),
+LASTING_FAULTS: dict[str, tuple[dict[str, Any], Observation]] = {  # "fault[, variant]" -> (parameters, observation)
+    "partition": ({}, Observation(count_greetings, HEARS, lambda n: n[0] == 0, lambda n: n[0] > n[1] / 2)),
     "clients": ({}, clients_reach("n2 and n3", "n2 and n3")),
     "partition, clients with n1": ({"clients_with": "target"}, clients_reach("n1", "n1")),
     "partition, clients with their nodes": ({"clients_with": "own"}, clients_reach("n1", "n2 and n3")),
-    "flap": ({"period": 0.2}, Look(lambda tour: heard(tour, 50), HEARS, lambda n: 0.1 < n[0] / n[1] < 0.9, lambda n: n[0] > 0.9 * n[1])),
+    "flap": ({"period": 0.2}, Observation(lambda tour: count_greetings(tour, 50), HEARS, lambda n: 0.1 < n[0] / n[1] < 0.9, lambda n: n[0] > 0.9 * n[1])),
     "dns": ({}, NAME),
     "kill": ({}, ANSWER),
     "stop": ({}, ANSWER),
     "pause": ({}, ANSWER),
-    "clock, 5 s ahead": ({"offset": 5}, Look(clock, WALL, lambda n: abs(n[0] - 5) < 0.01, lambda n: abs(n[0]) < 0.01)),
+    "clock, 5 s ahead": ({"offset": 5}, Observation(clock, WALL, lambda n: abs(n[0] - 5) < 0.01, lambda n: abs(n[0]) < 0.01)),
     "clock, drift, rate 3": (
         {"shape": "drift", "rate": 3.0},
-        Look(clock, WALL, lambda n: abs(n[1] - 3) < 0.05, lambda n: abs(n[0]) < 0.01 and abs(n[1] - 1) < 0.01),
+        Observation(clock, WALL, lambda n: abs(n[1] - 3) < 0.05, lambda n: abs(n[0]) < 0.01 and abs(n[1] - 1) < 0.01),
     ),
-    "slow_cpu": ({"percent": 5.0}, Look(cpu, SHARES, lambda n: n[0] < min(0.08, n[1] / 1.5), lambda n: n[0] > max(0.08, n[1] / 2))),
+    "slow_cpu": ({"percent": 5.0}, Observation(cpu, SHARES, lambda n: n[0] < min(0.08, n[1] / 1.5), lambda n: n[0] > max(0.08, n[1] / 2))),
     "memory": (
         {"headroom": 8.0},
-        Look(memory, "a node that takes 64 MB more: {}", lambda reply: reply != "it gets 64 MB", "it gets 64 MB".__eq__),
+        Observation(memory, "a node that takes 64 MB more: {}", lambda reply: reply != "it gets 64 MB", "it gets 64 MB".__eq__),
     ),
-    "fds": ({}, Look(lambda tour: does(tour, "open"), "an open gives {}", "EMFILE".__eq__, "a descriptor".__eq__)),
-    "scheduling": ({"every": 0.1, "idle": 0.5}, Look(priorities, THREADS, lambda n: n[0] > 2, lambda n: n == (1, "[[0, 0]]"))),
+    "fds": ({}, Observation(lambda tour: request_action(tour, "open"), "an open gives {}", "EMFILE".__eq__, "a descriptor".__eq__)),
+    "scheduling": ({"every": 0.1, "idle": 0.5}, Observation(priorities, THREADS, lambda n: n[0] > 2, lambda n: n == (1, "[[0, 0]]"))),
 }
-TURNS = ("restart", "rolling")
+RESTART_FAULTS = ("restart", "rolling")
 NOTHING_TO_BREAK = {("local", "dns")}  # the fault is refused there; the tour also checks that there is nothing to break
 
 
-async def nobody():
+async def no_primaries():
     return ()
 
 
@@ -208,8 +208,8 @@ class Tour:
     """Injects faults, one after the other, into a running cluster of Echo nodes."""
 
     def __init__(self, cluster):
-        self.cluster, self.plane = cluster, ClientPlane(cluster.plane, cluster.spec.emit)
-        self.connections = {node.name: Line(cluster, node) for node in cluster.nodes}
+        self.cluster, self.plane = cluster, ClientFaultBackend(cluster.plane, cluster.spec.emit)
+        self.connections = {node.name: NodeConnection(cluster, node) for node in cluster.nodes}
         self.clients = {}  # home -> its lines, once the run's clients can be cut off
         self.tokens = iter(range(1, 100))
         self.running = Running(cluster.spec.target, cluster, self.access)
@@ -229,12 +229,12 @@ class Tour:
         """Connect clients through the relay, as a run does if its faults may block them."""
         await self.plane.start_relay()
         sites = {home: self.plane.site(self.cluster, home) for home in NAMES}
-        self.clients = {home: {node.name: Line(site, node) for node in self.cluster.nodes} for home, site in sites.items()}
+        self.clients = {home: {node.name: NodeConnection(site, node) for node in self.cluster.nodes} for home, site in sites.items()}
 
     async def run_fault(self, name):
         if (self.cluster.name, name) in NOTHING_TO_BREAK:
-            return await self.refused(name, LASTING[name][1])
-        return await (self.run_restart(name) if name in TURNS else self.run_lasting(name, *LASTING[name]))
+            return await self.refused(name, LASTING_FAULTS[name][1])
+        return await (self.run_restart(name) if name in RESTART_FAULTS else self.run_lasting(name, *LASTING_FAULTS[name]))
 
     def access(self, node):
         found = next(each for each in self.cluster.nodes if each.name == node)
@@ -242,15 +242,15 @@ class Tour:
 
     async def observe(self, name, look, holds):
         """Measure until the result is as expected, and return it as text. On a busy machine, the first measurement may be too early."""
-        end = time.monotonic() + LATER_S
-        while not holds(seen := await asyncio.wait_for(look.at(self), 2 * LATER_S)):
+        end = time.monotonic() + LONG_TIMEOUT_S
+        while not holds(seen := await asyncio.wait_for(look.at(self), 2 * LONG_TIMEOUT_S)):
             assert time.monotonic() < end, f"{name}: {seen}"
         return look.words.format(*seen if isinstance(seen, tuple | list) else [seen])
 
     async def inject(self, name, targets, given):
         fault, token = registry.find("faults", name.partition(",")[0])(), f"tour{next(self.tokens)}"
-        view = View(NAMES, {}, nobody, Random(7), 1.0, running=self.running)
-        outcome = await fault.inject(self.plane, token, targets, parameters(fault, given, "a test", failover_s=1.0), view)
+        view = View(NAMES, {}, no_primaries, Random(7), 1.0, running=self.running)
+        outcome = await fault.inject(self.plane, token, targets, parse_parameters(fault, given, "a test", failover_s=1.0), view)
         assert outcome.result == "injected" and outcome.evidence["in_place"], (name, outcome)
         return fault, token, outcome.evidence
 
@@ -357,7 +357,7 @@ def containers():
         engine.close()
 
 
-def on(name, folder, faults):
+def run_on_cluster(name, folder, faults):
     """Prepare the named cluster, run the tour on it, and return the exit code."""
     if name == "relays":
         os.environ["SPLITBRAIN_LOCAL"] = "relay"
@@ -379,4 +379,4 @@ def on(name, folder, faults):
 
 
 if __name__ == "__main__":
-    sys.exit(on(sys.argv[1], Path(sys.argv[2]), sys.argv[3:]))
+    sys.exit(run_on_cluster(sys.argv[1], Path(sys.argv[2]), sys.argv[3:]))

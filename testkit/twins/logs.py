@@ -1,6 +1,6 @@
 """A twin of a log with topics and one consumer group."""
 
-from splitbrain.harness.capabilities import Result
+from splitbrain.harness.core.protocols.capabilities import Result
 from testkit.twins.play import Twin
 
 

@@ -10,21 +10,21 @@ from unittest import mock
 
 import msgspec
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.capabilities import ErrorTable, client_of, missing
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.conditions import EVENT, Declared
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, client_of, missing
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.protocols.conditions import EVENT, DeclaredConditions
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.run import interpreter
 from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.drive import pace_load
+from splitbrain.harness.run.load_driver import pace_load
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.verdict import Verdict, worst
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.verdict import Verdict, worst_verdict
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from testkit import virtual_time
 
 NODES = ("n1", "n2", "n3")
@@ -106,10 +106,10 @@ def play(name, twin, *, broken, seed, rate=400, seconds=0.7, threads=6, nodes=NO
             virtual_time.run(work)
         journal.close()
         history = read_history(path)
-    return history, judged(workload, history, phases)
+    return history, check_history(workload, history, phases)
 
 
-def beginnings(name, twin, *, seed, broken=False, consistency="", **options):
+def check_prefixes(name, twin, *, seed, broken=False, consistency="", **options):
     """Yield the verdicts on the first 10 %, 20 %, ... of a history, as if the run were still in progress."""
     history, _ = play(name, twin, broken=broken, seed=seed, **options)
     cls = find("workloads", name)
@@ -117,21 +117,21 @@ def beginnings(name, twin, *, seed, broken=False, consistency="", **options):
     workload = cls(WorkloadContext(NODES, 6, "run1-", read_options(cls.options, known, name), consistency or cls.model, seed))
     for tenth in range(1, 10):
         so_far = History(history.ops[: len(history.ops) * tenth // 10], dict(history.header))
-        yield judged(workload, so_far, [Phase("healthy", 0, 1 << 62)], of_runs=False)
+        yield check_history(workload, so_far, [Phase("healthy", 0, 1 << 62)], of_runs=False)
 
 
-def judged(workload, history, phases, of_runs=True):
+def check_history(workload, history, phases, of_runs=True):
     """Return the worst verdict of the workload's checkers and, if `of_runs`, of the coverage checker."""
     context = CheckContext(workload.context.consistency, list(workload.context.nodes), phases, workload.requires(), is_run=True)
     context.events = [
         {"event": "clients", "threads": workload.context.concurrency},
-        {"event": EVENT, **msgspec.to_builtins(Declared(workload.conditions()))},
+        {"event": EVENT, **msgspec.to_builtins(DeclaredConditions(workload.conditions()))},
     ]
     specs = [spec for spec in workload.judges() if not spec.informs]
     verdicts = {spec.name: find("checkers", spec.name)(**spec.options).check(history, context) for spec in specs}
     if of_runs:
         verdicts["coverage"] = find("checkers", "coverage")().check(history, context)
-    valid = worst(verdict.valid for verdict in verdicts.values())
+    valid = worst_verdict(verdict.valid for verdict in verdicts.values())
     reason = "; ".join(verdict.reason for verdict in verdicts.values() if verdict.valid is valid and verdict.reason)
     anomalies = [one for verdict in verdicts.values() for one in verdict.anomalies]
     return Verdict(valid, reason, anomalies, facts=verdicts["coverage"].facts if of_runs else {})

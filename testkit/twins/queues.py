@@ -1,6 +1,6 @@
 """Twins of queues, stacks and priority queues."""
 
-from splitbrain.harness.capabilities import Result
+from splitbrain.harness.core.protocols.capabilities import Result
 from testkit.twins.play import Twin
 
 

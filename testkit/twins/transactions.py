@@ -2,11 +2,11 @@
 
 import asyncio
 
-from splitbrain.harness.errors import Definite
+from splitbrain.harness.core.errors import Definite
 from testkit.twins.play import Twin
 
 
-class Open:
+class OpenTransaction:
     """A transaction in progress, with its snapshot, reads and buffered writes."""
 
     def __init__(self, twin):
@@ -34,7 +34,7 @@ class Optimistic(Twin):
 
     async def transaction(self, body, ext=None):
         await self.send_request()
-        txn = Open(self)
+        txn = OpenTransaction(self)
         result = await body(txn)
         if txn.written and any(txn.seen.get(key) != self.held.get(key) for key in self.keys_to_validate(txn)):
             raise Definite("a key has changed")

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from splitbrain.harness.capabilities import Result
-from splitbrain.harness.errors import Compacted
+from splitbrain.harness.core.protocols.capabilities import Result
+from splitbrain.harness.core.errors import Compacted
 from testkit.twins.play import Twin
 
 

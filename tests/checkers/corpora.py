@@ -4,11 +4,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import known_models
-from splitbrain.harness.judge.infer import infer_model
-from splitbrain.harness.registry import find
+from splitbrain.harness.check.case import known_models
+from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.core.registry import find
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
 MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"
@@ -24,13 +24,13 @@ def rows(*words):
     return [(row[0], not row[3].lower().startswith(("not", "invalid"))) for row in wanted]
 
 
-def judge(path, model=""):
+def check_recorded(path, model=""):
     """Return the verdict on a recorded history under the given or the inferred model, and the history."""
     history = read_history(CORPORA / path)
     found = known_models()[model or infer_model(history)]
-    return judged(history, found), history
+    return check_with_model(history, found), history
 
 
-def judged(history, model):
+def check_with_model(history, model):
     (spec,) = model.checkers
     return find("checkers", spec.name)(**spec.options).check(history, CheckContext(expected=model.consistency))

@@ -1,10 +1,10 @@
 """Builds small runs and checks their fault coverage."""
 
 from splitbrain.checkers.coverage import Coverage
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.checker_spec import Require
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 S = 1_000_000_000
 PHASES = [Phase("healthy", 0, 10 * S), Phase("fault", 10 * S, 20 * S), Phase("final", 30 * S, 40 * S)]
@@ -41,9 +41,9 @@ def context(**changed):
     return CheckContext(**{**base, **changed})
 
 
-def judge(log, **changed):
+def check_coverage(log, **changed):
     return Coverage().check(History(log.ops), context(**changed))
 
 
-def enough():
+def log_with_enough_ops():
     return Log().client(5 * S, count=25).client(15 * S, count=25)

@@ -1,6 +1,6 @@
 """Builds the event logs that the tests of the end-of-run checks use."""
 
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 NODES = ["n1", "n2", "n3"]
 S = 1_000_000_000

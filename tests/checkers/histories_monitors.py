@@ -3,7 +3,7 @@
 import random
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 class Simulated:

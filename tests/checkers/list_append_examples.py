@@ -3,9 +3,9 @@
 import msgspec
 
 from splitbrain.checkers.list_append import ListAppend, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 def history(*txns):
@@ -16,7 +16,7 @@ def history(*txns):
             ops.append(waiting.pop(process))
         ops.append(Op(0, 0, process, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]))
         waiting[process] = Op(0, 0, process, *(outcome or ["ok"]), "txn", mops)
-    return dense([*ops, *(op for op in waiting.values() if op.type != "open")])
+    return renumber([*ops, *(op for op in waiting.values() if op.type != "open")])
 
 
 def serial(*txns):
@@ -25,10 +25,10 @@ def serial(*txns):
     for process, mops, *outcome in txns:
         ops.append(Op(0, 0, process, "invoke", "txn", [[f, k, None if f == "r" else v] for f, k, v in mops]))
         ops.append(Op(0, 0, process, *(outcome or ["ok"]), "txn", mops))
-    return dense(ops)
+    return renumber(ops)
 
 
-def dense(ops):
+def renumber(ops):
     return History([msgspec.structs.replace(op, index=i, time=i * 1000) for i, op in enumerate(ops)])
 
 
@@ -70,7 +70,7 @@ ONE_OF_EACH = {
 }
 
 
-def at_once(*txns):
+def concurrent_history(*txns):
     """Build a history of concurrent, acknowledged transactions, each in its own process."""
     rows = [(i, type_, value) for type_ in ("invoke", "ok") for i, value in enumerate(txns)]
     return History([Op(i, i, process, type_, "txn", value) for i, (process, type_, value) in enumerate(rows)])

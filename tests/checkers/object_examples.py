@@ -3,9 +3,9 @@
 import msgspec
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 LINEARIZABLE = CheckContext(expected="linearizable")
 
@@ -30,7 +30,7 @@ def check(recorded, model, **options):
     return verdict
 
 
-def the_one(verdict):
+def get_only_anomaly(verdict):
     assert verdict.valid is False and verdict.not_models == ["linearizable", "strict-serializable"], verdict
     (anomaly,) = verdict.anomalies
     return anomaly

@@ -5,9 +5,9 @@ import random
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from testkit.checkers.histories_list_append import of_clients
-from tests.checkers.list_append_examples import dense, history, serial
+from splitbrain.harness.core.op import Op
+from testkit.checkers.histories_list_append import simulate_clients
+from tests.checkers.list_append_examples import renumber, history, serial
 
 
 def w(k, v):
@@ -52,10 +52,10 @@ ONE_OF_EACH = {
 
 def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):
     """Build a strictly serializable history with failed and crashed transactions. A share `stale` reads the previous version."""
-    return of_clients("w", _act, count, seed, clients, keys, writes_a_key, stale)
+    return simulate_clients("w", _execute, count, seed, clients, keys, writes_a_key, stale)
 
 
-def _act(mops, store, stale):
+def _execute(mops, store, stale):
     done, own = [], {}
     for f, k, v in mops:
         versions = store.setdefault(k, [None])
@@ -69,10 +69,10 @@ def _act(mops, store, stale):
     return done
 
 
-def late(history, share, far, seed):
+def delay_some(history, share, far, seed):
     """Give each transaction its own process, and record a share of them `far` positions later than they ran."""
     rng, moved = random.Random(seed), []
     for number, (invoke, done) in enumerate(history.calls()):
         shift = far + 0.5 if rng.random() < share else 0
         moved += [(op.index + shift, msgspec.structs.replace(op, process=number)) for op in (invoke, done) if op]
-    return dense([op for _, op in sorted(moved, key=lambda one: one[0])])
+    return renumber([op for _, op in sorted(moved, key=lambda one: one[0])])

@@ -5,7 +5,7 @@ import random
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
 def history(text):

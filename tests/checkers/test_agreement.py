@@ -2,15 +2,15 @@
 
 import pytest
 
-from testkit.checkers.agreement import PAIRS, agree, implied
+from testkit.checkers.agreement import PAIRS, assert_agreement, assert_implications
 
 
 @pytest.mark.parametrize("unique", [True, False])
 @pytest.mark.parametrize("name", PAIRS)
 def test_two_checkers_agree(name, unique):
-    agree(PAIRS[name], unique, range(250))
+    assert_agreement(PAIRS[name], unique, range(250))
 
 
 @pytest.mark.parametrize("unique", [True, False])
-def test_what_is_strong_implies_what_is_weak(unique):
-    implied(unique, range(80))
+def test_violating_a_weak_model_violates_stronger_ones(unique):
+    assert_implications(unique, range(80))

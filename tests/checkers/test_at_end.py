@@ -5,12 +5,12 @@ import random
 import pytest
 
 from splitbrain.checkers.set_full import SetFull, verify_witness
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.final_state import losses, whole
-from splitbrain.harness.report.text import verdict_text
-from splitbrain.harness.store.results import compose
-from splitbrain.harness.verdict import AtEnd
+from splitbrain.harness.check.final_state import describe_losses, describe_complete_data
+from splitbrain.harness.report.text import format_verdict
+from splitbrain.harness.store.results import combine_verdicts
+from splitbrain.harness.core.verdict import AtEnd
 from tests.checkers.end_state_logs import NODES, Log, S
 
 
@@ -72,7 +72,7 @@ def by_definition(history, final):
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_elements_are_counted_apart_as_the_definitions_say(seed):
+def test_final_counts_match_the_definitions(seed):
     seen = {"on_no_node": 0, "on_some_nodes": 0, "late": 0, "unacknowledged": 0}
     for number in range(150):
         history, context, final = random_run(random.Random(seed * 1000 + number))
@@ -96,35 +96,35 @@ def test_elements_are_counted_apart_as_the_definitions_say(seed):
     assert all(count > 20 for count in seen.values()), seen
 
 
-def test_the_headline_tells_total_loss_from_a_late_read():
+def test_headline_distinguishes_loss_from_late_read():
     gone = AtEnd("adds", 7857, on_no_node=2042, on_some_nodes=4086, not_on={"n3": 4086}, nodes=NODES)
-    assert losses([gone]) == ["2,042 of 7,857 acknowledged adds (26 %) are on no node", "4,086 more are not on n3"]
-    assert losses([gone], 30.0)[1] == "4,086 more are not on n3 after 30 s"
+    assert describe_losses([gone]) == ["2,042 of 7,857 acknowledged adds (26 %) are on no node", "4,086 more are not on n3"]
+    assert describe_losses([gone], 30.0)[1] == "4,086 more are not on n3 after 30 s"
     late = AtEnd("adds", 9, late=3, late_reads=1, late_s=0.104, nodes=NODES)
-    assert losses([late]) == ["1 read was out of date, by 0.1 s"]
+    assert describe_losses([late]) == ["1 read was out of date, by 0.1 s"]
     one = AtEnd("adds", 9, 1, 1, {"n2": 1}, late=7, late_reads=2, late_s=0.0042)
     one.nodes = NODES
-    assert losses([one]) == ["1 of 9 acknowledged adds is on no node", "1 more is not on n2", "2 reads were out of date, by up to 4 ms"]
+    assert describe_losses([one]) == ["1 of 9 acknowledged adds is on no node", "1 more is not on n2", "2 reads were out of date, by up to 4 ms"]
 
 
-def test_sentences_claim_no_more_than_was_read():
+def test_loss_messages_mention_only_nodes_that_were_read():
     two = AtEnd("adds", 9, 4, nodes=["n1", "n2"], unread=["n3"])
-    assert losses([two]) == ["4 of 9 acknowledged adds are on none of the nodes that could be read (n1, n2)"]
-    assert losses([AtEnd("adds", 9, 4)]) == ["4 of 9 acknowledged adds are in no later read"]
+    assert describe_losses([two]) == ["4 of 9 acknowledged adds are on none of the nodes that could be read (n1, n2)"]
+    assert describe_losses([AtEnd("adds", 9, 4)]) == ["4 of 9 acknowledged adds are in no later read"]
     some = AtEnd("adds", 9, 0, 5, {"n2": 3, "n3": 4}, nodes=NODES)
-    assert losses([some]) == ["5 of 9 acknowledged adds are not on all nodes (n2 lacks 3, n3 lacks 4)"]
+    assert describe_losses([some]) == ["5 of 9 acknowledged adds are not on all nodes (n2 lacks 3, n3 lacks 4)"]
     both = AtEnd("adds", 9, 0, 5, {"n2": 5, "n3": 5}, nodes=NODES)
-    assert losses([both], 30.0) == ["5 of 9 acknowledged adds are not on n2 and n3 after 30 s"]
-    assert losses([AtEnd("adds", 9, late_reads=2)]) == ["2 reads were out of date"]
-    assert losses([AtEnd("adds", 9, nodes=NODES)]) == []
+    assert describe_losses([both], 30.0) == ["5 of 9 acknowledged adds are not on n2 and n3 after 30 s"]
+    assert describe_losses([AtEnd("adds", 9, late_reads=2)]) == ["2 reads were out of date"]
+    assert describe_losses([AtEnd("adds", 9, nodes=NODES)]) == []
 
 
-def test_what_is_all_there_is_said_too():
-    assert whole([AtEnd("adds", 1481, nodes=NODES)]) == ["every node shows all 1,481 acknowledged adds at the end"]
-    assert whole([AtEnd("adds", 1, nodes=["n1"], unread=["n2"])]) == [
+def test_complete_data_is_reported():
+    assert describe_complete_data([AtEnd("adds", 1481, nodes=NODES)]) == ["every node shows all 1,481 acknowledged adds at the end"]
+    assert describe_complete_data([AtEnd("adds", 1, nodes=["n1"], unread=["n2"])]) == [
         "all nodes that could be read (n1) show the one acknowledged add at the end"
     ]
-    assert whole([AtEnd("adds", 9, 1, nodes=NODES), AtEnd("adds", 9), AtEnd("adds", 0, nodes=NODES)]) == []
+    assert describe_complete_data([AtEnd("adds", 9, 1, nodes=NODES), AtEnd("adds", 9), AtEnd("adds", 0, nodes=NODES)]) == []
 
 
 def test_a_stored_run_whose_ops_name_no_nodes_is_counted_by_its_last_read():
@@ -135,7 +135,7 @@ def test_a_stored_run_whose_ops_name_no_nodes_is_counted_by_its_last_read():
     log.call("read", None, None, [1, 2])
     phases = [Phase("final", 8 * S, len(log.ops) * S)]
     verdict = SetFull().check(History(log.ops), CheckContext(nodes=NODES, phases=phases, is_run=True))
-    assert losses(verdict.at_end) == ["2 of 4 acknowledged adds are in no later read"]
+    assert describe_losses(verdict.at_end) == ["2 of 4 acknowledged adds are in no later read"]
     assert [anomaly.kind for anomaly in verdict.anomalies] == [None, None]
 
 
@@ -148,5 +148,5 @@ def test_each_kind_of_loss_has_a_witness_however_many_are_gone():
     phases = [Phase("final", 80 * S, len(log.ops) * S)]
     verdict = SetFull().check(History(log.ops), CheckContext(nodes=NODES, phases=phases, is_run=True))
     assert [anomaly.kind for anomaly in verdict.anomalies] == ["on-no-node"] * 6 + ["on-some-nodes"] * 2
-    text = verdict_text(compose("x", {"set-full": verdict}, "linearizable", []), in_full=True)
+    text = format_verdict(combine_verdicts("x", {"set-full": verdict}, "linearizable", []), in_full=True)
     assert text.count("lost-write (on-no-node)") == 2 and text.count("lost-write (on-some-nodes)") == 1

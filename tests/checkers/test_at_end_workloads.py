@@ -9,18 +9,18 @@ from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.orders import Orders
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.total_queue import TotalQueue
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.final_state import losses, whole
+from splitbrain.harness.check.final_state import describe_losses, describe_complete_data
 from tests.checkers.end_state_logs import NODES, Log, S
 
 
-def judged(checker, log, final):
+def check_final_state(checker, log, final):
     phases = [Phase("fault", 0, final * S), Phase("final", final * S, len(log.ops) * S)]
     return checker.check(History(log.ops), CheckContext(nodes=NODES, phases=phases, is_run=True)).at_end
 
 
-def kept(dice, things, loses):
+def sample_final_state(dice, things, loses):
     """Sample the items that each node holds at the end. Return them and the expected counts."""
     held = {node: {thing for thing in things if dice.random() >= loses} for node in NODES}
     somewhere, everywhere = set.union(*held.values()), set.intersection(*held.values())
@@ -28,16 +28,16 @@ def kept(dice, things, loses):
     return held, (len(things), len(things) - len(somewhere), len(somewhere) - len(everywhere), not_on)
 
 
-def counted(found):
+def summarize(found):
     assert found.nodes == NODES and found.unread == []
     return found.acknowledged, found.on_no_node, found.on_some_nodes, found.not_on
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_appends(seed):
+def test_missing_appends_are_counted_per_node(seed):
     dice, log = random.Random(seed), Log()
     things = [(key, element) for key in "xy" for element in range(dice.randrange(1, 7))]
-    held, wanted = kept(dice, things, dice.choice([0, 0.2, 0.6]))
+    held, wanted = sample_final_state(dice, things, dice.choice([0, 0.2, 0.6]))
     for key, element in things:
         log.call("txn", [["append", key, element]], dice.choice(NODES))
     log.call("txn", [["append", "x", 99]], "n1", outcome="info")
@@ -46,15 +46,15 @@ def test_appends(seed):
         for node in NODES:
             shown = {key: [e for k, e in things if k == key and (k, e) in held[node] and (is_last or dice.random() < 0.5)] for key in "xy"}
             log.call("txn", [["r", key, None] for key in "xy"], node, [["r", key, shown[key]] for key in "xy"])
-    [found] = judged(ListAppend(), log, final)
-    assert counted(found) == wanted
+    [found] = check_final_state(ListAppend(), log, final)
+    assert summarize(found) == wanted
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_latest_writes(seed):
+def test_missing_latest_writes_are_counted_per_node(seed):
     dice, log = random.Random(seed), Log()
     keys = [f"k{number}" for number in range(dice.randrange(1, 6))]
-    held, wanted = kept(dice, keys, dice.choice([0, 0.2, 0.6]))
+    held, wanted = sample_final_state(dice, keys, dice.choice([0, 0.2, 0.6]))
     for key in keys:
         for value in (1, 2, 3):
             log.call("write", {"key": key, "value": value}, "n1")
@@ -67,17 +67,17 @@ def test_latest_writes(seed):
             log.call(
                 "read", {"key": key, "value": None}, node, {"key": key, "value": 3 if key in held[node] else dice.choice([None, 1, 2])}
             )
-    [found] = judged(Staleness(), log, final)
-    assert counted(found) == wanted
+    [found] = check_final_state(Staleness(), log, final)
+    assert summarize(found) == wanted
     assert ((found.late_reads, found.late) == (late, late > 0) and (found.late_s or 0) > 0) or not late
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_offers_orders_and_texts(seed):
+def test_missing_offers_orders_and_texts_are_counted_per_node(seed):
     dice, log = random.Random(seed), Log()
     things = [(offer, str(order)) for offer in "ab" for order in range(dice.randrange(1, 5))]
-    held, wanted = kept(dice, things, dice.choice([0, 0.3]))
-    newest, _ = kept(dice, things, dice.choice([0, 0.3]))
+    held, wanted = sample_final_state(dice, things, dice.choice([0, 0.3]))
+    newest, _ = sample_final_state(dice, things, dice.choice([0, 0.3]))
     for offer in "ab":
         log.call("offer", {"offer": offer, "units": 9, "lasts": 1e9}, "n1")
     for offer, order in things:
@@ -91,8 +91,8 @@ def test_offers_orders_and_texts(seed):
             for offer in "ab"
         }
         log.call("read", {"offers": ["a", "b"]}, node, {"offers": ["a", "b"], "orders": shown})
-    found = {one.of: one for one in judged(Orders(), log, final)}
-    assert counted(found["offers"]) == (2, 0, 0, {}) and counted(found["orders"]) == wanted
+    found = {one.of: one for one in check_final_state(Orders(), log, final)}
+    assert summarize(found["offers"]) == (2, 0, 0, {}) and summarize(found["orders"]) == wanted
     having = {thing: [thing in newest[node] for node in NODES if thing in held[node]] for thing in things}
     texts = [given for given in having.values() if given]
     if texts:
@@ -101,7 +101,7 @@ def test_offers_orders_and_texts(seed):
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_a_counters_sum(seed):
+def test_counter_shortfall_is_counted_per_node(seed):
     dice, log = random.Random(seed), Log()
     amounts = [dice.randrange(1, 6) for _ in range(9)]
     for amount in amounts:
@@ -110,24 +110,24 @@ def test_a_counters_sum(seed):
     final = len(log.ops)
     for node in NODES:
         log.call("read", None, node, sum(amounts) - lacks[node])
-    [found] = judged(Counter(), log, final)
+    [found] = check_final_state(Counter(), log, final)
     least = min(lacks.values())
     more = {node: lack - least for node, lack in lacks.items() if lack > least}
-    assert counted(found) == (sum(amounts), least, max(lacks.values()) - least, more)
+    assert summarize(found) == (sum(amounts), least, max(lacks.values()) - least, more)
 
 
-def test_each_has_a_sentence_of_its_own():
+def test_each_workload_has_its_own_loss_message():
     log = Log()
     for element in range(3):
         log.call("enqueue", element, "n1")
     log.call("drain", None, "n1", [0])
-    assert losses(judged(TotalQueue(), log, 99)) == ["2 of 3 acknowledged elements never came out"]
+    assert describe_losses(check_final_state(TotalQueue(), log, 99)) == ["2 of 3 acknowledged elements never came out"]
     log = Log()
     log.call("add", 5, "n1")
     for node, value in zip(NODES, (1, 0, 1)):
         log.call("read", None, node, value)
-    at_end = judged(Counter(), log, 2)
-    assert losses(at_end, 30.0) == [
+    at_end = check_final_state(Counter(), log, 2)
+    assert describe_losses(at_end, 30.0) == [
         "every node counts at least 4 too few of 5 that were acknowledged", "nodes count differently: n2 at least 5 too few after 30 s",
     ]  # fmt: skip
     log = Log()
@@ -138,9 +138,9 @@ def test_each_has_a_sentence_of_its_own():
             log.call(
                 "read", {"key": key, "value": None}, node, {"key": key, "value": 1 if key == "x" or (key, node) == ("y", "n1") else None}
             )
-    assert losses(judged(Staleness(), log, 6)) == [
+    assert describe_losses(check_final_state(Staleness(), log, 6)) == [
         "the latest acknowledged write of 1 of 3 keys is on no node", "that of 1 more is not on n2 and n3",
     ]  # fmt: skip
     for op in log.ops[6:]:
         op.value = {"key": op.value["key"], "value": 1 if op.type == "ok" else None}
-    assert whole(judged(Staleness(), log, 6)) == ["every node shows the latest acknowledged write of all 3 keys at the end"]
+    assert describe_complete_data(check_final_state(Staleness(), log, 6)) == ["every node shows the latest acknowledged write of all 3 keys at the end"]

@@ -6,26 +6,26 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.exercised import find_overlaps
-from splitbrain.harness.checker_spec import Require
-from splitbrain.harness.conditions import Declared, Failover, FinalRead, Interruption, Overlap, Progress, ReadAfterWrite, Recovery
+from splitbrain.harness.core.protocols.checker_spec import Require
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FinalRead, Interruption, Overlap, Progress, ReadAfterWrite, Recovery
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.overlap_note import note_file_gaps
-from tests.checkers.coverage_runs import Log, S, enough, judge
+from splitbrain.harness.check.overlap_note import note_missing_overlap
+from tests.checkers.coverage_runs import Log, S, log_with_enough_ops, check_coverage
 
 T = {"event": "failover", "time": 0, "T": 1.5}
 PARTITION = {"partition": {"possible": True}}
 
 
 def declare(workload=(), **fields):
-    return {"event": "conditions", "time": 0, **msgspec.to_builtins(Declared(None if workload is None else list(workload), **fields))}
+    return {"event": "conditions", "time": 0, **msgspec.to_builtins(DeclaredConditions(None if workload is None else list(workload), **fields))}
 
 
-def sightings(*seen):
+def primary_events(*seen):
     return [{"event": "primary-changed", "time": at * S, "primaries": nodes.split()} for at, nodes in seen]
 
 
 def gaps(log, **changed):
-    verdict = judge(log, **changed)
+    verdict = check_coverage(log, **changed)
     assert verdict.valid is True, verdict.reason
     return verdict.facts["not_exercised"]
 
@@ -50,13 +50,13 @@ def race(log, keys="aa", outcomes=("ok", "ok"), error=None, count=5):
     ],
 )
 def test_an_essential_overlap_needs_one_key_and_a_success(how, valid):
-    verdict = judge(race(enough(), **how), events=[declare([Overlap(["write"], essential=True)])])
+    verdict = check_coverage(race(log_with_enough_ops(), **how), events=[declare([Overlap(["write"], essential=True)])])
     assert verdict.valid == valid and verdict.facts["not_exercised"] == []
     assert valid is True or verdict.reason.startswith("no write overlapped another on the same key (a higher --rate")
 
 
 def test_a_rare_overlap_is_mentioned():
-    (gap,) = gaps(race(enough(), count=1), events=[declare([Overlap(["write"], essential=True)])])
+    (gap,) = gaps(race(log_with_enough_ops(), count=1), events=[declare([Overlap(["write"], essential=True)])])
     assert gap.startswith("only 2 operations overlapped a conflicting one")
 
 
@@ -82,19 +82,19 @@ def test_overlaps_agree_with_a_comparison_of_all_pairs(seed):
 
 @pytest.mark.parametrize("events", [[], [declare(None)]], ids=["earlier release", "nothing declared"])
 def test_without_a_declaration_a_gap_is_a_note(events):
-    assert gaps(enough(), events=events)[0].startswith("no write overlapped another on the same key")
-    assert gaps(race(enough()), events=events) == []
+    assert gaps(log_with_enough_ops(), events=events)[0].startswith("no write overlapped another on the same key")
+    assert gaps(race(log_with_enough_ops()), events=events) == []
 
 
 def test_a_history_file_without_concurrency_gets_a_note():
-    assert note_file_gaps(History(enough().ops)) == ["no two operations overlapped, so no race was exercised"]
-    assert note_file_gaps(History(race(enough()).ops)) == []
+    assert note_missing_overlap(History(log_with_enough_ops().ops)) == ["no two operations overlapped, so no race was exercised"]
+    assert note_missing_overlap(History(race(log_with_enough_ops()).ops)) == []
 
 
 def test_a_read_must_follow_a_write_on_another_node_if_there_is_one():
     events = [declare([ReadAfterWrite(["write"], ["read"], essential=True)])]
     log = Log().client(S, f="read", node="n2").client(5 * S, count=25).client(16 * S, f="read")
-    assert judge(log, events=events).reason.startswith("no read followed a successful write on another node")
+    assert check_coverage(log, events=events).reason.startswith("no read followed a successful write on another node")
     assert gaps(log, events=events, nodes=["n1"]) == []
     log.client(31 * S, f="read", node="n2")
     assert gaps(log, events=events) == []
@@ -102,7 +102,7 @@ def test_a_read_must_follow_a_write_on_another_node_if_there_is_one():
 
 
 def test_a_final_read_that_missed_a_node_is_named():
-    assert gaps(enough().client(31 * S, f="read"), events=[declare([FinalRead("read")])]) == ["no final read succeeded on n2"]
+    assert gaps(log_with_enough_ops().client(31 * S, f="read"), events=[declare([FinalRead("read")])]) == ["no final read succeeded on n2"]
 
 
 @pytest.mark.parametrize(
@@ -119,31 +119,31 @@ def test_a_final_read_that_missed_a_node_is_named():
     ],
 )
 def test_only_a_new_primary_counts_as_a_change(seen, changes):
-    verdict = judge(enough().fault("partition", 11 * S, 15 * S), events=sightings(*seen))
+    verdict = check_coverage(log_with_enough_ops().fault("partition", 11 * S, 15 * S), events=primary_events(*seen))
     assert verdict.facts["power"]["primary_changes"] == changes
 
 
-def test_a_missing_failover_is_said_and_unknown_only_if_essential():
-    log = enough().fault("partition", 11 * S, 12 * S)
+def test_missing_failover_is_reported_and_unknown_only_if_essential():
+    log = log_with_enough_ops().fault("partition", 11 * S, 12 * S)
 
     def events(*seen, elections=True, **goal):
-        return [T, declare(faults={"partition": [Failover(**goal)]}, elections=elections), *sightings(*seen)]
+        return [T, declare(faults={"partition": [Failover(**goal)]}, elections=elections), *primary_events(*seen)]
 
     assert gaps(log, events=events((0, "n1"))) == ["no failover happened"]
     assert gaps(log, events=events((0, "n1"), (2, "n2"))) == ["no failover happened"]  # not by a fault
     assert gaps(log, events=events((0, "n1"), (12, "n2"), own=True)) == []
     assert gaps(log, events=events((0, "n1"), (19, "n2"), own=True)) == ["no failover happened during a partition"]
     assert gaps(log, events=events((0, "n1"), elections=False)) == []
-    assert gaps(enough(), events=events((0, "n1"), essential=True)) == []  # a run without faults
-    assert judge(log, events=events((0, "n1"), essential=True, hint="wait longer")).reason == "no failover happened (wait longer)"
-    assert "no failover happened" in gaps(log, events=sightings((0, "n1")))  # an earlier release
+    assert gaps(log_with_enough_ops(), events=events((0, "n1"), essential=True)) == []  # a run without faults
+    assert check_coverage(log, events=events((0, "n1"), essential=True, hint="wait longer")).reason == "no failover happened (wait longer)"
+    assert "no failover happened" in gaps(log, events=primary_events((0, "n1")))  # an earlier release
 
 
-def test_where_no_primary_can_be_seen_the_length_of_the_faults_counts():
+def test_fault_duration_counts_when_no_primary_is_observable():
     events = [T, declare(faults={"partition": [Failover(own=True)]}, elections=True)]
     short = "the longest partition lasted 2.0 s, which may be too short for a failover of 1.5 s"
-    assert gaps(enough().fault("partition", 11 * S, 13 * S), events=events) == [short]
-    assert gaps(enough().fault("partition", 11 * S, 14 * S), events=events) == []
+    assert gaps(log_with_enough_ops().fault("partition", 11 * S, 13 * S), events=events) == [short]
+    assert gaps(log_with_enough_ops().fault("partition", 11 * S, 14 * S), events=events) == []
 
 
 @pytest.mark.parametrize(
@@ -154,22 +154,22 @@ def test_where_no_primary_can_be_seen_the_length_of_the_faults_counts():
         (Interruption(), {"time": 17 * S, "type_": "fail"}, "no operation was interrupted by a delay fault"),
     ],
 )
-def test_what_a_fault_should_do_to_clients(goal, meets, says):
-    log = enough().fault("delay", 16 * S, 18 * S).client(19 * S, node="n2").client(19 * S, type_="fail")
+def test_unmet_fault_condition_on_clients_is_reported(goal, meets, says):
+    log = log_with_enough_ops().fault("delay", 16 * S, 18 * S).client(19 * S, node="n2").client(19 * S, type_="fail")
     events = [declare(faults={"delay": [goal]})]
     assert gaps(log, events=events) == [says]
     assert gaps(log.client(**meets), events=events) == []
 
 
-def test_faults_that_spared_all_backends_are_said():
+def test_faults_that_spared_all_backends_are_reported():
     events = [declare(), {"event": "apart", "nodes": {"n3": "no port", "n4": "no port"}}, {"event": "backends", "nodes": ["n3"]}]
-    verdict = judge(enough().fault("kill", 11 * S, 12 * S), events=events)
+    verdict = check_coverage(log_with_enough_ops().fault("kill", 11 * S, 12 * S), events=events)
     assert verdict.facts["apart"] == {"n4": "no port"} and verdict.facts["not_exercised"][0].endswith("connect to: n3")
 
 
 def test_a_run_without_faults_needs_no_healthy_phase():
     assert gaps(Log().client(15 * S, count=20), events=[declare()]) == []
-    assert judge(Log().client(15 * S, count=19), events=[declare()]).reason == (
+    assert check_coverage(Log().client(15 * S, count=19), events=[declare()]).reason == (
         "only 19 write succeeded, 20 are needed for a verdict (a higher --rate or a longer --time-limit gives more)"
     )
 
@@ -177,7 +177,7 @@ def test_a_run_without_faults_needs_no_healthy_phase():
 @pytest.mark.parametrize("sockets", [True, False])
 def test_hints_name_only_options_that_the_command_has(sockets):
     events = [declare(sockets=sockets), {"event": "nodes", "nodes": ["n1"]}]
-    reason = judge(
+    reason = check_coverage(
         Log().client(15 * S, count=25).fault("partition", 10 * S, 20 * S, exercised=False), events=events, faults=PARTITION
     ).reason
     assert "while no fault was in effect" in reason and "one node has no peers" in reason
@@ -190,12 +190,12 @@ def test_operations_that_fail_are_not_blamed_on_the_rate(error, hint):
     for _ in range(30):
         log.add(15 * S, 0, "invoke", "write")
         log.add(15 * S, 0, "fail", "write", error=error)
-    assert judge(log, events=[declare()]).reason.endswith(f"(30 were tried; the last error: {error}{hint})")
+    assert check_coverage(log, events=[declare()]).reason.endswith(f"(30 were tried; the last error: {error}{hint})")
 
 
 def test_a_fixed_load_may_be_small_but_not_empty_or_sequential_by_design():
     events = [declare([Overlap(["write"], essential=True)]), {"event": "fixed-load"}]
     few, overlap = gaps(Log().client(15 * S, count=3), events=events)
     assert few.startswith("only 3 write succeeded (") and overlap.startswith("no write overlapped")
-    assert judge(enough(), events=events, requires=[Require("read")]).valid == "unknown"
-    assert judge(enough(), events=[*events, {"event": "clients", "threads": 1}]).reason.endswith("--concurrency 2n)")
+    assert check_coverage(log_with_enough_ops(), events=events, requires=[Require("read")]).valid == "unknown"
+    assert check_coverage(log_with_enough_ops(), events=[*events, {"event": "clients", "threads": 1}]).reason.endswith("--concurrency 2n)")

@@ -11,13 +11,13 @@ import pytest
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.weak_isolation import WeakIsolation
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.cli.options import key_json
+from splitbrain.harness.cli.options import parse_json_options
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 from testkit.checkers.oracle_rw_register import random_history as random_txns
 
 
@@ -83,7 +83,7 @@ CASES = {
 }
 TWICE = [*op(0, "enqueue", 1), *op(0, "dequeue", None, 1) * 2, *op(0, "drain", None, [])]
 UNSEEN = [*op(0, "send", [["send", 1, 5]], [["send", 1, [0, 5]]]), *op(1, "poll", [["poll"]], [["poll", {}]])]
-DEMANDS = {
+STRICT_OPTION_CASES = {
     "exactly once": ("total-queue", {"delivery": "exactly-once"}, TWICE),
     "final polls": ("log", {"final": True}, UNSEEN),
     "keys in order": (
@@ -95,48 +95,48 @@ DEMANDS = {
 }
 
 
-def judged(path, model, options, consistency=""):
-    results = judge_path(path, Question(as_model=model, options=options, consistency=consistency))
+def check_file(path, model, options, consistency=""):
+    results = check_path(path, CheckRequest(as_model=model, options=options, consistency=consistency))
     assert results.valid is not None, results.error
     return results
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_the_option_that_is_named_helps(tmp_path, case):
+def test_suggested_option_removes_the_violation(tmp_path, case):
     model, options, lines, wanted, *consistency = case
     path = write(tmp_path / "h.jsonl", lines)
-    results = judged(path, model, options, *consistency)
+    results = check_file(path, model, options, *consistency)
     suggested = [word for says in results.anomalies[0].rests_on for word in re.findall(r"-o (\S+)", says)]
     assert results.valid is False and re.fullmatch(wanted, " ".join(suggested))
-    chosen = key_json(word for option in suggested for word in shlex.split(option))
-    assert judged(path, model, {**options, **chosen}, *consistency).valid is not False
+    chosen = parse_json_options(word for option in suggested for word in shlex.split(option))
+    assert check_file(path, model, {**options, **chosen}, *consistency).valid is not False
 
 
-@pytest.mark.parametrize("case", DEMANDS.values(), ids=DEMANDS)
-def test_what_was_asked_for_is_said_where_it_alone_is_broken(tmp_path, case):
+@pytest.mark.parametrize("case", STRICT_OPTION_CASES.values(), ids=STRICT_OPTION_CASES)
+def test_violation_caused_only_by_a_strict_option_names_it(tmp_path, case):
     model, options, lines, *consistency = case
     path = write(tmp_path / "h.jsonl", lines)
-    results = judged(path, model, options, *consistency)
+    results = check_file(path, model, options, *consistency)
     ((name, value),) = options.items()
     asked = f"-o {name}={value if isinstance(value, str) else json.dumps(value)} was given"
     assert results.valid is False and results.anomalies[0].rests_on[0].startswith(asked)
-    assert judged(path, model, {}, *consistency).valid is not False
+    assert check_file(path, model, {}, *consistency).valid is not False
 
 
-def test_a_finding_that_rests_on_no_convention_names_none(tmp_path):
+def test_no_option_is_suggested_for_an_unconditional_violation(tmp_path):
     stale = [*op(0, "write", 1), *op(0, "write", 2), *op(1, "read", None, 1)]
-    assert judged(write(tmp_path / "h.jsonl", stale), "register", {}).anomalies[0].rests_on == []
+    assert check_file(write(tmp_path / "h.jsonl", stale), "register", {}).anomalies[0].rests_on == []
     unread = [*op(0, "write", 1), *op(0, "read", None, 0)]  # 0 was read after 1 was written, so no initial value explains it
-    assert judged(write(tmp_path / "h.jsonl", unread), "register", {}).anomalies[0].rests_on == []
+    assert check_file(write(tmp_path / "h.jsonl", unread), "register", {}).anomalies[0].rests_on == []
 
 
-def test_one_strange_value_among_keys_that_start_as_null_is_no_convention(tmp_path):
+def test_single_unexplained_value_suggests_no_initial_value(tmp_path):
     lines = [line for key in "abcd" for line in op(0, "read", {"key": key, "value": None})]
     lines += op(0, "read", {"key": "e", "value": None}, {"key": "e", "value": 7}) + op(0, "write", {"key": "a", "value": 1})
-    assert judged(write(tmp_path / "h.jsonl", lines), "register", {}).anomalies[0].rests_on == []
+    assert check_file(write(tmp_path / "h.jsonl", lines), "register", {}).anomalies[0].rests_on == []
 
 
-def test_what_keys_start_with_changes_no_verdict():
+def test_initial_value_does_not_change_the_verdict():
     """Random histories get the same verdict when the initial value is 0 instead of null."""
     kinds = set()
     for seed in range(300):
@@ -155,7 +155,7 @@ def test_what_keys_start_with_changes_no_verdict():
     assert len(kinds) >= 6
 
 
-def test_it_is_said_in_the_terminal_in_json_and_by_explain(tmp_path, capsys):
+def test_suggestion_appears_in_text_json_and_explain(tmp_path, capsys):
     path = write(tmp_path / "h.jsonl", ZERO)
     says = "a register starts as null; if it starts as 0: -o initial=0"
     for command in (["check"], ["check", "--json"], ["explain"]):
@@ -163,17 +163,17 @@ def test_it_is_said_in_the_terminal_in_json_and_by_explain(tmp_path, capsys):
         assert says in capsys.readouterr().out
 
 
-def test_an_option_is_written_as_a_shell_takes_it(tmp_path):
+def test_suggested_option_is_shell_quoted(tmp_path):
     """A string that looks like a number stays a string, and one with a space stays one argument."""
     for start in ("7", "a b", "", "it's", [1, 2]):
         lines = [*op(0, "read", None, start), *op(0, "write", 3)]
         path = write(tmp_path / "h.jsonl", lines)
-        (says,) = judged(path, "register", {}).anomalies[0].rests_on
+        (says,) = check_file(path, "register", {}).anomalies[0].rests_on
         (option,) = shlex.split(says.partition(" -o ")[2])
-        assert judged(path, "register", key_json([option])).valid is True
+        assert check_file(path, "register", parse_json_options([option])).valid is True
 
 
-def test_the_same_on_arrays(tmp_path, monkeypatch):
+def test_options_and_suggestions_work_on_the_array_path(tmp_path, monkeypatch):
     """The history has keys that start as 0 and reads that recorded no value."""
     lines = []
     for key in range(5):
@@ -182,12 +182,12 @@ def test_the_same_on_arrays(tmp_path, monkeypatch):
     path = write(tmp_path / "h.jsonl", lines)
     for large in (False, True):
         if large:
-            monkeypatch.setattr(jsonl, "LARGE", 0)
+            monkeypatch.setattr(jsonl, "MIN_COLUMN_BYTES", 0)
             monkeypatch.setattr(jsonl, "LARGE_TXNS", 0)
         found = {}
         for options in ({}, {"initial": 0}, {"nil": "unknown"}, {"initial": 0, "nil": "unknown"}):
-            results = judged(path, "register", options)
+            results = check_file(path, "register", options)
             found[tuple(options)] = results.valid, results.counts.get("nonlinearizable", 0)
         assert found == {(): (False, 5), ("initial",): (False, 5), ("nil",): (False, 5), ("initial", "nil"): (True, 0)}
-        results = judged(path, "register", {})
+        results = check_file(path, "register", {})
         assert [len(anomaly.rests_on) for anomaly in results.anomalies] == [2] * 5

@@ -10,12 +10,12 @@ import pytest
 
 from splitbrain.checkers.linearizable import verify_witness as verify_register
 from splitbrain.checkers.list_append import verify_witness as verify_lists
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import known_models
-from splitbrain.harness.registry import find
-from tests.checkers.corpora import CORPORA, judge, judged, pytestmark, rows  # noqa: F401  (pytest finds it by name)
+from splitbrain.harness.check.case import known_models
+from splitbrain.harness.core.registry import find
+from tests.checkers.corpora import CORPORA, check_recorded, check_with_model, pytestmark, rows  # noqa: F401  (pytest finds it by name)
 
 BUDGET_S = 60
 
@@ -27,7 +27,7 @@ def test_all_register_histories_get_their_known_verdict_in_a_minute():
     """49 logs of Jepsen's etcd test, 5 of Porcupine's kv, 62 of Knossos', 5 of elle-cli's."""
     start, wrong, invalid, sizes = time.perf_counter(), [], 0, []
     for path, expected in REGISTERS:
-        verdict, history = judge(path)
+        verdict, history = check_recorded(path)
         if verdict.valid is not expected:
             wrong.append((path, verdict.valid, verdict.reason))
         invalid += verdict.valid is False
@@ -41,7 +41,7 @@ def test_all_register_histories_get_their_known_verdict_in_a_minute():
     assert time.perf_counter() - start < BUDGET_S
 
 
-def test_failed_cas_that_observe_change_none_of_these_verdicts():
+def test_observing_failed_cas_changes_no_verdict():
     specs = known_models()["cas-register"].checkers
     for path, expected in REGISTERS[:49]:
         history = read_history(CORPORA / path)
@@ -53,8 +53,8 @@ def test_failed_cas_that_observe_change_none_of_these_verdicts():
 
 
 @pytest.mark.parametrize(("path", "types"), [("huge-scc.edn", {"G-single-item-realtime"}), ("paper-example.edn", {"G-single-item"})])
-def test_list_append(path, types):
-    verdict, history = judge(f"jepsen-io+elle/{path}")
+def test_elle_list_append_histories_have_their_known_anomalies(path, types):
+    verdict, history = check_recorded(f"jepsen-io+elle/{path}")
     assert verdict.valid is False and set(verdict.counts) == types
     assert all(verify_lists(history, anomaly) for anomaly in verdict.anomalies if len(anomaly.ops) <= 8)
 
@@ -62,14 +62,14 @@ def test_list_append(path, types):
 SETS = "ligurio+elle-cli/histories/jepsen"
 
 
-def test_set():
-    verdict, _ = judge(f"{SETS}/set.edn", "set")
+def test_jepsen_set_history_is_valid():
+    verdict, _ = check_recorded(f"{SETS}/set.edn", "set")
     assert verdict.valid is True
 
 
-def test_set_full_taken_literally_and_unwrapped():
+def test_set_full_history_is_valid_only_when_adds_are_unwrapped():
     """The adds are keyed tuples [0, i] and the reads plain i. Taken literally all are lost, as the manifest says."""
-    verdict, history = judge(f"{SETS}/set_full.edn", "set-full")
+    verdict, history = check_recorded(f"{SETS}/set_full.edn", "set-full")
     assert verdict.valid is False and verdict.counts["lost-write"] == 293
     unwrapped = [msgspec.structs.replace(op, value=op.value[1]) if op.f == "add" else op for op in history.ops]
-    assert judged(History(unwrapped), known_models()["set-full"]).valid is True
+    assert check_with_model(History(unwrapped), known_models()["set-full"]).valid is True

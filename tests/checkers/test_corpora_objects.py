@@ -2,23 +2,23 @@
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.infer import infer_model
-from tests.checkers.corpora import CORPORA, judge, pytestmark, rows
+from splitbrain.harness.check.infer import infer_model
+from tests.checkers.corpora import CORPORA, check_recorded, pytestmark, rows
 
 __all__ = ["pytestmark"]
 FILES = rows('"# type"')
 
 
 @pytest.mark.parametrize(("path", "expected"), FILES)
-def test_each_has_its_known_verdict(path, expected):
-    verdict, _ = judge(path)
+def test_recorded_history_has_its_known_verdict(path, expected):
+    verdict, _ = check_recorded(path)
     assert verdict.valid is expected
 
 
-def test_there_are_nineteen_of_them():
+def test_manifest_lists_nineteen_object_histories():
     assert len(FILES) == 19 and sum(not expected for _, expected in FILES) == 7
     assert {infer_model(read_history(CORPORA / path)) for path, _ in FILES} == {*text_objects.OBJECTS.values()}
 
@@ -33,7 +33,7 @@ def events(tmp_path, text):
     return [(op.process, op.type, op.f, op.value) for op in history(tmp_path, text).ops]
 
 
-def test_what_ends_where_another_starts_precedes_it(tmp_path):
+def test_operation_ending_when_another_starts_precedes_it(tmp_path):
     found = events(tmp_path, "# queue\nenq 7 3 5\nenq 8 5 5\n\n# a comment\ndeq -1 5 9\n")
     assert found == [
         (0, "invoke", "enqueue", 7),
@@ -45,7 +45,7 @@ def test_what_ends_where_another_starts_precedes_it(tmp_path):
     ]
 
 
-def test_results_of_sets_with_and_without_a_number(tmp_path):
+def test_set_results_are_parsed_in_both_line_formats(tmp_path):
     by_pid = events(tmp_path, "# set\n4 0 1 INSERT 3 0\n4 1 2 CONTAINS 3 1\n")
     assert by_pid[1::2] == [(4, "ok", "insert", [3, False]), (4, "ok", "contains", [3, True])]
     by_method = events(tmp_path, "# set\ninsert 3 0 1\ncontains_false 3 2 3\nremove 3 4 5\n")
@@ -63,16 +63,16 @@ def test_results_of_sets_with_and_without_a_number(tmp_path):
         ("# queue\nenq 1.5 0 1\n", "line 2: not an operation"),
     ],
 )
-def test_what_is_no_operation_is_named_by_its_line(tmp_path, text, says):
+def test_invalid_line_is_reported_with_its_number(tmp_path, text, says):
     with pytest.raises(HistoryError) as caught:
         history(tmp_path, text)
     assert says in str(caught.value)
 
 
 def test_a_large_file_has_columns(tmp_path, monkeypatch):
-    monkeypatch.setattr(text_objects, "LARGE", 10)
+    monkeypatch.setattr(text_objects, "MIN_COLUMN_BYTES", 10)
     text = "# stack\n" + "".join(f"push {i} {4 * i} {4 * i + 1}\npop {i} {4 * i + 2} {4 * i + 3}\n" for i in range(20))
     large = history(tmp_path, text)
     assert large.columns is not None and infer_model(large) == "stack"
-    monkeypatch.setattr(text_objects, "LARGE", 10**9)
+    monkeypatch.setattr(text_objects, "MIN_COLUMN_BYTES", 10**9)
     assert list(large.ops) == list(history(tmp_path, text).ops)

@@ -6,16 +6,16 @@ from splitbrain.checkers.coverage import Coverage
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.checker_spec import Require
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.intervals import fault_intervals
-from splitbrain.harness.op import Op
-from tests.checkers.coverage_runs import Log, S, context, enough, judge
+from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.core.op import Op
+from tests.checkers.coverage_runs import Log, S, context, log_with_enough_ops, check_coverage
 
 
 def test_enough_ops_in_and_outside_the_fault_phase_pass():
-    assert judge(enough()).valid is True
+    assert check_coverage(log_with_enough_ops()).valid is True
 
 
 @pytest.mark.parametrize(
@@ -27,58 +27,58 @@ def test_enough_ops_in_and_outside_the_fault_phase_pass():
     ],
 )
 def test_too_few_successes_are_unknown(log, says):
-    verdict = judge(log)
+    verdict = check_coverage(log)
     assert verdict.valid == "unknown"
     assert says in verdict.reason
 
 
 def test_a_fault_asked_for_and_never_exercised_is_unknown_though_another_was():
-    log = enough().fault("kill", 11 * S, 12 * S).fault("partition", 11 * S, 12 * S, exercised=False, line=1)
-    verdict = judge(log, faults={"kill": {"possible": True}, "partition": {"possible": True}})
+    log = log_with_enough_ops().fault("kill", 11 * S, 12 * S).fault("partition", 11 * S, 12 * S, exercised=False, line=1)
+    verdict = check_coverage(log, faults={"kill": {"possible": True}, "partition": {"possible": True}})
     assert verdict.valid == "unknown"
     assert "partition was tried once, in place once, exercised 0 times" in verdict.reason
     assert "kill" not in verdict.reason
 
 
 def test_in_place_and_exercised_must_be_the_same_injection():
-    log = enough().fault("kill", 11 * S, 12 * S, in_place=False, why="no pid").fault("kill", 13 * S, 14 * S, exercised=False)
-    verdict = judge(log, faults={"kill": {"possible": True}})
+    log = log_with_enough_ops().fault("kill", 11 * S, 12 * S, in_place=False, why="no pid").fault("kill", 13 * S, 14 * S, exercised=False)
+    verdict = check_coverage(log, faults={"kill": {"possible": True}})
     assert verdict.valid == "unknown"
     assert "no pid" in verdict.reason
 
 
-def test_an_impossible_kind_is_said_and_only_required_faults_make_it_unknown():
-    log = enough().fault("kill", 11 * S, 12 * S)
+def test_unsupported_fault_is_reported_and_unknown_only_if_required():
+    log = log_with_enough_ops().fault("kill", 11 * S, 12 * S)
     faults = {"kill": {"possible": True}, "clock": {"possible": False, "why": "ptrace is forbidden"}}
-    verdict = judge(log, faults=faults)
+    verdict = check_coverage(log, faults=faults)
     assert verdict.valid is True
     assert "clock was not tested: ptrace is forbidden" in verdict.reason
-    assert judge(log, faults=faults, require_faults=True).valid == "unknown"
+    assert check_coverage(log, faults=faults, require_faults=True).valid == "unknown"
 
 
-def test_not_one_kind_possible_is_unknown():
-    verdict = judge(enough(), faults={"clock": {"possible": False, "why": "ptrace is forbidden"}})
+def test_run_with_no_supported_fault_is_unknown():
+    verdict = check_coverage(log_with_enough_ops(), faults={"clock": {"possible": False, "why": "ptrace is forbidden"}})
     assert verdict.valid == "unknown"
     assert "none of the requested faults" in verdict.reason
 
 
 def test_every_node_needs_its_final_read():
     requires = [Require("write"), Require("read", "final")]
-    log = enough().client(31 * S, f="read", node="n1")
-    verdict = judge(log, requires=requires)
+    log = log_with_enough_ops().client(31 * S, f="read", node="n1")
+    verdict = check_coverage(log, requires=requires)
     assert verdict.valid == "unknown"
     assert "no final read succeeded on n2" in verdict.reason
-    assert judge(log.client(32 * S, f="read", node="n2"), requires=requires).valid is True
+    assert check_coverage(log.client(32 * S, f="read", node="n2"), requires=requires).valid is True
 
 
 def test_power_counts_ok_ops_per_node_during_each_kind_of_fault():
     log = Log().fault("kill", 10 * S, 20 * S)
     log.client(5 * S, count=25).client(15 * S, count=20, node="n1").client(16 * S, count=3, node="n2")
-    verdict = judge(log, faults={"kill": {"possible": True}})
+    verdict = check_coverage(log, faults={"kill": {"possible": True}})
     assert verdict.facts["power"]["ok_per_node_during"] == {"kill": {"n1": 20, "n2": 3}}
 
 
-def test_a_heal_of_everything_ends_what_is_open_and_carries_each_tokens_figures():
+def test_heal_all_ends_open_faults_and_carries_their_evidence():
     log = Log()
     at = log.add(1 * S, "nemesis:0", "invoke", "pause", {"line": 0})
     log.add(1 * S, "nemesis:0", "ok", "pause", {"nodes": ["n1"]})
@@ -131,28 +131,28 @@ def test_findings_about_nodes_come_from_the_events():
 )
 def test_a_run_that_lost_its_cluster_or_its_events_is_unknown(event, reason):
     log = Log().client(S, count=20).client(11 * S, count=20)
-    assert judge(log).valid is True
-    verdict = judge(log, events=[{"time": 12 * S, **event}])
+    assert check_coverage(log).valid is True
+    verdict = check_coverage(log, events=[{"time": 12 * S, **event}])
     assert (verdict.valid, verdict.reason) == ("unknown", reason)
 
 
-def all_healed(log, time, outcome="ok", tokens=None):
+def add_heal_all(log, time, outcome="ok", tokens=None):
     log.add(time, "nemesis", "invoke", "heal", {"of": "all"})
     log.add(time + 1, "nemesis", outcome, "heal", {"of": "all", "evidence": {"healed": True, "tokens": tokens or {}}})
 
 
-def test_a_restart_is_over_with_its_own_op():
+def test_restart_interval_ends_at_its_own_completion():
     log = Log()
     log.add(12 * S, "nemesis:0", "invoke", "restart", {"line": 0})
     log.add(13 * S, "nemesis:0", "ok", "restart", {"line": 0, "nodes": ["n1"], "evidence": {"exercised": True}})
     log.client(12 * S, count=3).client(15 * S, count=20)
-    all_healed(log, 20 * S)
+    add_heal_all(log, 20 * S)
     (interval,) = fault_intervals(History(log.ops))
     assert (interval.start, interval.end, interval.last, interval.exercised) == (12 * S, 13 * S, 1, True)
-    assert judge(log, requires=[]).facts["power"]["ok_per_node_during"] == {"restart": {"n1": 3}}
+    assert check_coverage(log, requires=[]).facts["power"]["ok_per_node_during"] == {"restart": {"n1": 3}}
 
 
-def test_a_heal_of_unknown_outcome_ends_nothing_when_another_does():
+def test_later_heal_supersedes_a_heal_with_unknown_outcome():
     log = Log()
     log.add(12 * S, "nemesis:0", "invoke", "partition", {"line": 0})
     log.add(12 * S + 1, "nemesis:0", "ok", "partition", {"line": 0})
@@ -160,7 +160,7 @@ def test_a_heal_of_unknown_outcome_ends_nothing_when_another_does():
     log.add(15 * S, "nemesis:0", "info", "heal", {"of": 0}, error="timeout")
     (interval,) = fault_intervals(History(log.ops))
     assert (interval.end, interval.exercised) == (15 * S, False)
-    all_healed(log, 20 * S, tokens={"0": {"exercised": True}})
+    add_heal_all(log, 20 * S, tokens={"0": {"exercised": True}})
     (interval,) = fault_intervals(History(log.ops))
     assert (interval.end, interval.last, interval.exercised) == (20 * S + 1, 5, True)
 
@@ -168,44 +168,44 @@ def test_a_heal_of_unknown_outcome_ends_nothing_when_another_does():
 @pytest.mark.parametrize(
     ("time", "says"), [(1, "in the fault phase, 20 are needed for a verdict (a longer --time-limit"), (11, "outside the fault phase")]
 )
-def test_too_few_successes_say_what_gives_more(time, says):
-    reason = judge(Log().client(time * S, count=25)).reason
+def test_too_few_successes_come_with_a_hint(time, says):
+    reason = check_coverage(Log().client(time * S, count=25)).reason
     assert reason.startswith("only 0 write succeeded") and says in reason
     assert ("--healthy or a higher --rate" in reason) is (time == 11)
 
 
-WAITED = {"event": "idle-line", "line": 3, "fault": "pause", "says": "line 3 (pause) waited for primary-changed, which did not happen"}
+IDLE_LINE_EVENT = {"event": "idle-line", "line": 3, "fault": "pause", "says": "line 3 (pause) waited for primary-changed, which did not happen"}
 
 
-def test_a_line_that_never_struck_is_the_reason_of_an_unknown_and_a_word_beside_a_valid():
-    verdict = judge(enough(), faults={"pause": {"possible": True}}, events=[WAITED])
+def test_idle_schedule_line_is_reported_in_unknown_and_valid_verdicts():
+    verdict = check_coverage(log_with_enough_ops(), faults={"pause": {"possible": True}}, events=[IDLE_LINE_EVENT])
     assert verdict.valid == "unknown" and "(line 3 (pause) waited for primary-changed, which did not happen)" in verdict.reason
-    log = enough().fault("pause", 11 * S, 12 * S).fault("pause", 13 * S, 14 * S, in_place=False, why="n1 was down")
-    verdict = judge(log, faults={"pause": {"possible": True}}, events=[WAITED])
-    assert verdict.valid is True and WAITED["says"] in verdict.reason
-    assert verdict.facts["idle_lines"] == [WAITED["says"]]
+    log = log_with_enough_ops().fault("pause", 11 * S, 12 * S).fault("pause", 13 * S, 14 * S, in_place=False, why="n1 was down")
+    verdict = check_coverage(log, faults={"pause": {"possible": True}}, events=[IDLE_LINE_EVENT])
+    assert verdict.valid is True and IDLE_LINE_EVENT["says"] in verdict.reason
+    assert verdict.facts["idle_lines"] == [IDLE_LINE_EVENT["says"]]
 
 
-def test_files_that_no_heal_mends_are_told_by_name():
-    log = enough()
+def test_permanently_damaged_files_are_listed():
+    log = log_with_enough_ops()
     shown = {"n2": {"in_place": True, "damaged": ["/data/b", "/data/a"]}, "n1": {"in_place": True}}
     log.add(11 * S, "nemesis:0", "invoke", "bit_flip", {"line": 0})
     log.add(12 * S, "nemesis:0", "ok", "bit_flip", {"nodes": ["n1", "n2"], "evidence": {"nodes": shown}})
-    assert judge(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"]}
+    assert check_coverage(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"]}
     log.add(13 * S, "nemesis", "invoke", "heal", {"of": "all"})
     # the fault was interrupted before it could report this
     log.add(13 * S, "nemesis", "ok", "heal", {"of": "all", "evidence": {"damaged": {"n3": ["/data/c"]}}})
-    assert judge(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"], "n3": ["/data/c"]}
-    assert "damaged" not in judge(enough().fault("pause", 11 * S, 12 * S)).facts
+    assert check_coverage(log).facts["damaged"] == {"n2": ["/data/a", "/data/b"], "n3": ["/data/c"]}
+    assert "damaged" not in check_coverage(log_with_enough_ops().fault("pause", 11 * S, 12 * S)).facts
 
 
-def test_a_kind_that_a_mix_drew_in_vain_is_said_and_breaks_nothing():
-    log = enough().fault("kill", 11 * S, 12 * S).fault("partition", 11 * S, 12 * S, exercised=False, line=1)
+def test_unexercised_fault_from_a_random_mix_is_only_reported():
+    log = log_with_enough_ops().fault("kill", 11 * S, 12 * S).fault("partition", 11 * S, 12 * S, exercised=False, line=1)
     drawn = {"kill": {"possible": True, "drawn": True}, "partition": {"possible": True, "drawn": True}}
-    verdict = judge(log, faults=drawn)
+    verdict = check_coverage(log, faults=drawn)
     assert verdict.valid is True and "partition was not tested: drawn, but never both in place and exercised" in verdict.reason
-    alone = enough().fault("partition", 11 * S, 12 * S, exercised=False)
-    assert judge(alone, faults={"partition": drawn["partition"]}).valid == "unknown"
+    alone = log_with_enough_ops().fault("partition", 11 * S, 12 * S, exercised=False)
+    assert check_coverage(alone, faults={"partition": drawn["partition"]}).valid == "unknown"
 
 
 def test_each_command_counts_by_itself():
@@ -224,16 +224,16 @@ def test_each_command_counts_by_itself():
         return log
 
     faults = {"command": {"possible": True}}
-    fine = judge(command(enough(), 0, 0), faults=faults)
+    fine = check_coverage(command(log_with_enough_ops(), 0, 0), faults=faults)
     assert fine.valid is True and [(each["line"], each["ok"]) for each in fine.facts["commands"]] == [(1, True)]
-    failed = judge(command(command(enough(), 0, 0), 1, 1), faults=faults)
+    failed = check_coverage(command(command(log_with_enough_ops(), 0, 0), 1, 1), faults=faults)
     assert (failed.valid, failed.reason) == ("unknown", "the command go did not succeed (exit code 1 in n1): the run did not test it")
     waited = {"event": "idle-line", "line": 2, "fault": "command", "says": "line 2 (command) waited for cut ends, which did not happen"}
-    idle = judge(command(enough(), 0, 0), faults=faults, events=[waited])
+    idle = check_coverage(command(log_with_enough_ops(), 0, 0), faults=faults, events=[waited])
     assert (idle.valid, idle.reason) == ("unknown", f"{waited['says']}: the run did not test it")
 
 
-def test_a_run_that_was_killed_says_so_and_not_that_its_last_fault_was_idle():
+def test_killed_run_is_reported_as_killed_not_as_unexercised():
     phases = [{"event": "phase", "time": S * at, "phase": name} for at, name in enumerate(("healthy", "fault"))]
     ops = [Op(0, 1, "nemesis:0", "invoke", "kill", {}), Op(1, 2, "nemesis:0", "ok", "kill", {"nodes": ["n2"]})]
     context = CheckContext(is_run=True, events=phases, faults={"kill": {"possible": True, "why": ""}})

@@ -3,14 +3,14 @@
 import subprocess
 import sys
 
-from splitbrain.harness.checker import known_models
-from splitbrain.harness.registry import declared, names
+from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.core.registry import collect_declarations, list_registered
 
 
-def test_reading_what_they_say_loads_no_checker_and_no_large_library():
+def test_reading_declarations_imports_no_checker_or_large_library():
     asked = """
 import sys
-from splitbrain.harness.checker import known_models
+from splitbrain.harness.check.protocol import known_models
 assert len(known_models()) > 30
 large = {"numpy", "numba", "networkx", "asyncio"}
 print([name for name in sys.modules if name in large or (".checkers." in name and name.endswith(".checker"))])
@@ -18,19 +18,19 @@ print([name for name in sys.modules if name in large or (".checkers." in name an
     assert subprocess.run([sys.executable, "-c", asked], capture_output=True, text=True).stdout == "[]\n"
 
 
-def test_every_name_is_judged_by_registered_checkers():
+def test_every_model_uses_registered_checkers():
     for name, model in known_models().items():
-        assert {spec.name for spec in (*model.checkers, *model.of_sessions)} <= set(names("checkers")), name
+        assert {spec.name for spec in (*model.checkers, *model.of_sessions)} <= set(list_registered("checkers")), name
         assert model.own <= model.words or not model.words, f"{name}: a word of its own that its histories may not have"
     assert sum(model.takes_models for model in known_models().values()) == 1
 
 
-def test_no_two_models_have_a_word_of_their_own_in_common():
+def test_distinguishing_operation_names_are_unique_across_models():
     own = [word for model in known_models().values() for word in model.own]
     assert len(own) == len(set(own))
 
 
-def test_runs_are_judged_by_those_that_say_so():
-    loaded = {name for name, runs in declared("checkers", "RUNS").items() if "load" in runs}
+def test_run_checkers_are_those_that_declare_runs():
+    loaded = {name for name, runs in collect_declarations("checkers", "RUNS").items() if "load" in runs}
     assert loaded == {"coverage", "exceptions", "not-recovered", "unexpected-exit"}
-    assert loaded - {name for name, runs in declared("checkers", "RUNS").items() if "directed" in runs} == {"not-recovered"}
+    assert loaded - {name for name, runs in collect_declarations("checkers", "RUNS").items() if "directed" in runs} == {"not-recovered"}

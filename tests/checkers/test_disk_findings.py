@@ -4,7 +4,7 @@ import pytest
 
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
 
 
@@ -12,23 +12,23 @@ def may_exit(token, node, for_good=False):
     return {"event": "may-exit", "token": token, "nodes": [node], "why": "its disk is dead", "for_good": for_good}
 
 
-def no_more(token, node):
+def may_exit_no_more(token, node):
     return {"event": "may-exit-no-more", "token": token, "nodes": [node]}
 
 
-def ended(node):
+def exit_event(node):
     return {"event": "unexpected-exit", "node": node, "code": 1, "time": 10**9}
 
 
 @pytest.mark.parametrize(
     ("events", "findings"),
     [
-        ([may_exit("1", "n1"), ended("n1"), no_more("1", "n1")], 0),
-        ([may_exit("1", "n1"), ended("n2"), no_more("1", "n1")], 1),  # another node's disk
-        ([ended("n1"), may_exit("1", "n1"), no_more("1", "n1")], 1),  # before
-        ([may_exit("1", "n1"), no_more("1", "n1"), ended("n1")], 1),  # after
-        ([may_exit("1", "n1"), may_exit("2", "n1"), no_more("1", "n1"), ended("n1"), no_more("2", "n1")], 0),  # two at once
-        ([may_exit("1", "n1", for_good=True), no_more("1", "n1"), ended("n1")], 0),  # damage stays
+        ([may_exit("1", "n1"), exit_event("n1"), may_exit_no_more("1", "n1")], 0),
+        ([may_exit("1", "n1"), exit_event("n2"), may_exit_no_more("1", "n1")], 1),  # another node's disk
+        ([exit_event("n1"), may_exit("1", "n1"), may_exit_no_more("1", "n1")], 1),  # before
+        ([may_exit("1", "n1"), may_exit_no_more("1", "n1"), exit_event("n1")], 1),  # after
+        ([may_exit("1", "n1"), may_exit("2", "n1"), may_exit_no_more("1", "n1"), exit_event("n1"), may_exit_no_more("2", "n1")], 0),  # two at once
+        ([may_exit("1", "n1", for_good=True), may_exit_no_more("1", "n1"), exit_event("n1")], 0),  # damage stays
     ],
 )
 def test_an_exit_counts_unless_its_disk_explains_it(events, findings):

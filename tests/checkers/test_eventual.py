@@ -2,16 +2,16 @@
 
 import pytest
 
-from splitbrain.harness.judge.case import Question, read_case
-from splitbrain.harness.judge.judging import judge_path
-from splitbrain.harness.judge.shrink import shrink
+from splitbrain.harness.check.case import CheckRequest, read_case
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.shrink import shrink
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 
 
 @pytest.fixture
 def judge(tmp_path):
-    return lambda calls, consistency="eventual", **more: judge_path(
-        write_edn(tmp_path / "h.edn", calls), Question(consistency=consistency, **more)
+    return lambda calls, consistency="eventual", **more: check_path(
+        write_edn(tmp_path / "h.edn", calls), CheckRequest(consistency=consistency, **more)
     )
 
 
@@ -58,7 +58,7 @@ def test_an_element_that_one_final_read_misses_is_lost(judge, marks, valid):
         [(0, "write", 1, 1), (0, "write", 2, 2), read(1, "[2]", FINAL)],
     ],
 )
-def test_checkers_that_cannot_tell_late_from_lost_do_not_pass_it(judge, calls):
+def test_checkers_that_cannot_tell_late_from_lost_give_unknown(judge, calls):
     results = judge(calls)
     assert results.valid == "unknown" and "cannot tell" in results.reason
 
@@ -81,13 +81,13 @@ def test_a_valid_verdict_names_duplicates_and_the_option_that_forbids_them(judge
 
 
 def test_shrinking_keeps_the_final_read(tmp_path):
-    path, question = write_edn(tmp_path / "h.edn", [add(0, 4), read(1, 0), add(1, 7), read(1, 7, FINAL)]), Question(consistency="eventual")
-    shrunk = shrink(read_case(path, question), judge_path(path, question).anomalies[0], question)
+    path, question = write_edn(tmp_path / "h.edn", [add(0, 4), read(1, 0), add(1, 7), read(1, 7, FINAL)]), CheckRequest(consistency="eventual")
+    shrunk = shrink(read_case(path, question), check_path(path, question).anomalies[0], question)
     assert [op.value for op in shrunk.history.ops if (op.f, op.type) == ("read", "ok")] == [7]
 
 
 @pytest.mark.parametrize("marks", [(PAUSE,), (FINAL,)])
-def test_a_counter_says_why_its_last_read_may_not_be_stale(judge, marks):
+def test_counter_explains_why_a_final_read_must_not_be_stale(judge, marks):
     last, earlier = judge([add(0, 4), add(1, 7), read(1, 7), read(0, 4, *marks)]).anomalies
     assert "gave 4" in last.message and "counts as a final read" in last.message
     assert earlier.allowed and "final" not in earlier.message

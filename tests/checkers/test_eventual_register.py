@@ -3,9 +3,9 @@
 import pytest
 
 from splitbrain.checkers.linearizable.checker import LinearizableRegister
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.op import INVOKE, OK, Op
 
 STALE = [("write", 1, "n1"), ("write", 2, "n1"), ("read", 1, "n2")]
 
@@ -20,7 +20,7 @@ def check(load, final, phases=True):
     return LinearizableRegister().check(History(ops), context)
 
 
-def test_stale_reads_that_converge_are_valid_and_still_named():
+def test_stale_reads_that_converge_are_valid_but_reported():
     verdict = check(STALE, [("n2", 1), ("n1", 2), ("n2", 2)])
     assert verdict.valid is True and "not linearizable" in verdict.reason and verdict.counts == {"nonlinearizable": 1}
 
@@ -35,7 +35,7 @@ def test_stale_reads_that_converge_are_valid_and_still_named():
         (STALE, [], "no final read"),
     ],
 )
-def test_anything_worse_is_not_valid(load, final, says):
+def test_divergence_loss_or_unwritten_values_give_unknown(load, final, says):
     verdict = check(load, final)
     assert verdict.valid == "unknown" and says in verdict.reason
 

@@ -5,30 +5,30 @@ import random
 import msgspec
 import pytest
 
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.case import known_models
-from splitbrain.harness.judge.infer import infer_model
-from splitbrain.harness.registry import find
-from testkit.checkers import oracle_set_full, purpose
+from splitbrain.harness.check.case import known_models
+from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.core.registry import find
+from testkit.checkers import oracle_set_full, special_purpose
 from testkit.checkers.histories_agreement import object_history
-from tests.checkers.lines_purpose import history as written
+from tests.checkers.history_lines import history as written
 
-WAYS = {"named": lambda key, value: {"key": key, "value": value}, "tuples": lambda key, value: [key, value]}
-
-
-def of_purpose(name):
-    return lambda rng: purpose.case(name).random_history(rng)[0]
+KEY_NOTATIONS = {"named": lambda key, value: {"key": key, "value": value}, "tuples": lambda key, value: [key, value]}
 
 
-def of_object(name):
+def make_special_purpose_generator(name):
+    return lambda rng: special_purpose.case(name).random_history(rng)[0]
+
+
+def make_object_generator(name):
     return lambda rng: object_history(rng, name)
 
 
 HISTORIES = {
-    **{name.replace("_", "-"): of_purpose(name) for name in ("counter", "total_queue", "unique_ids", "monotonic", "causal_reverse")},
-    **{name: of_object(name) for name in ("register", "queue", "stack", "priority-queue")},
+    **{name.replace("_", "-"): make_special_purpose_generator(name) for name in ("counter", "total_queue", "unique_ids", "monotonic", "causal_reverse")},
+    **{name: make_object_generator(name) for name in ("register", "queue", "stack", "priority-queue")},
     "set-full": lambda rng: oracle_set_full.random_history(rng)[0],
 }
 
@@ -38,13 +38,13 @@ def keyed(history, way, key):
     return History(ops)
 
 
-def judged(history, name):
+def check_as(history, name):
     [spec] = known_models()[name].checkers
     verdict = find("checkers", spec.name)(**spec.options).check(history, CheckContext(expected=known_models()[name].consistency))
     return verdict.valid, verdict.counts
 
 
-@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("way", KEY_NOTATIONS)
 @pytest.mark.parametrize("name", HISTORIES)
 def test_a_key_changes_no_verdict(name, way):
     tried = 0
@@ -53,9 +53,9 @@ def test_a_key_changes_no_verdict(name, way):
         if any(isinstance(op.value, dict) for op in history.ops) or infer_model(history) != name:
             continue  # it already has keys, or too few ops to infer its model
         tried += 1
-        under_key = keyed(history, WAYS[way], "k")
+        under_key = keyed(history, KEY_NOTATIONS[way], "k")
         assert infer_model(under_key) == name, seed
-        assert judged(under_key, name) == judged(history, name), seed
+        assert check_as(under_key, name) == check_as(history, name), seed
     assert tried > 20
 
 
@@ -70,37 +70,37 @@ def test_a_key_changes_no_verdict(name, way):
         ("set", ["0 invoke add [1,5]", "0 ok add", "0 invoke add [2,6]", "0 ok add", "1 invoke read [2,null]", "1 ok read [2,[6]]"]),
     ],
 )
-def test_tuples_are_known_as_keys_by_what_asks(name, lines):
+def test_tuples_are_recognised_as_keys_from_read_invocations(name, lines):
     """As one object these would be invalid: another key's value came last, or nobody wrote such a pair."""
-    assert judged(written(*lines), name)[0] is True
+    assert check_as(written(*lines), name)[0] is True
 
 
-def test_pairs_that_nobody_asks_for_by_key_are_values():
-    assert judged(written("0 invoke cas [null,[1,2]]", "0 ok cas", "0 invoke cas [[1,2],[3,4]]", "0 ok cas"), "cas-register")[0] is True
-    assert judged(written("0 invoke add [1,5]", "0 ok add", "1 invoke read", "1 ok read [[1,5]]"), "set-full")[0] is True
+def test_pairs_are_values_if_no_read_names_a_key():
+    assert check_as(written("0 invoke cas [null,[1,2]]", "0 ok cas", "0 invoke cas [[1,2],[3,4]]", "0 ok cas"), "cas-register")[0] is True
+    assert check_as(written("0 invoke add [1,5]", "0 ok add", "1 invoke read", "1 ok read [[1,5]]"), "set-full")[0] is True
 
 
-ASKS = {"register": "write", "counter": "add", "set": "add", "queue": "enqueue", "unordered-queue": "enqueue"}
+PUT_FUNCTIONS = {"register": "write", "counter": "add", "set": "add", "queue": "enqueue", "unordered-queue": "enqueue"}
 
 
-@pytest.mark.parametrize(("name", "puts"), ASKS.items())
-def test_who_asks_may_leave_the_value_out_but_not_the_key(name, puts):
+@pytest.mark.parametrize(("name", "puts"), PUT_FUNCTIONS.items())
+def test_read_may_omit_the_value_but_not_the_key(name, puts):
     gets = "dequeue" if puts == "enqueue" else "read"
     answer = "[5]" if name == "set" else "5"
     named = [f'0 invoke {puts} {{"key":1,"value":5}}', f"0 ok {puts}", f'1 invoke {gets} {{"key":1}}']
-    assert judged(written(*named, f'1 ok {gets} {{"key":1,"value":{answer}}}'), name)[0] is True
+    assert check_as(written(*named, f'1 ok {gets} {{"key":1,"value":{answer}}}'), name)[0] is True
     with pytest.raises(HistoryError, match=f"op 2: {gets} of 1 has no key, but others do"):
-        judged(written(*named[:2], f"1 invoke {gets} 1", f"1 ok {gets} {answer}"), name)
+        check_as(written(*named[:2], f"1 invoke {gets} 1", f"1 ok {gets} {answer}"), name)
 
 
-def test_who_sends_and_polls_has_a_log():
+def test_sends_and_polls_are_inferred_as_a_log():
     assert infer_model(written('0 invoke txn [["send",1,5]]', '0 ok txn [["send",1,[0,5]]]', '0 invoke txn [["poll"]]')) == "log"
     assert infer_model(written('0 invoke poll [["poll"]]', '0 ok poll [["poll",{"1":[[0,5]]}]]')) == "log"
 
 
-def test_incs_that_give_nothing_are_a_counters():
+def test_increments_without_results_are_inferred_as_a_counter():
     """For the monotonic checker, a read of 1 after two increments would be valid."""
     lines = ["0 invoke inc", "0 ok inc", "0 invoke inc", "0 ok inc", "1 invoke read", "1 ok read 1"]
-    assert infer_model(written(*lines)) == "counter-linearizable" and judged(written(*lines), "counter-linearizable")[0] is False
+    assert infer_model(written(*lines)) == "counter-linearizable" and check_as(written(*lines), "counter-linearizable")[0] is False
     assert infer_model(written("0 invoke inc 1", "0 ok inc 1", "0 invoke inc 1", "0 ok inc 1")) == "counter-linearizable"
     assert infer_model(written("0 invoke inc", "0 ok inc 1", "1 invoke read", "1 ok read 1")) == "monotonic"

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.linearizable import LinearizableRegister, verify_witness
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_linearizable import valid_history
 
 LINEARIZABLE = CheckContext(expected="linearizable")
@@ -33,7 +33,7 @@ def check(recorded, **options):
     return verdict
 
 
-def the_one(verdict):
+def get_only_anomaly(verdict):
     assert verdict.valid is False and verdict.not_models == ["linearizable", "strict-serializable"], verdict
     (anomaly,) = verdict.anomalies
     return anomaly
@@ -49,8 +49,8 @@ STALE = """
 """
 
 
-def test_a_stale_read_is_told_in_plain_words():
-    anomaly = the_one(check(STALE))
+def test_stale_read_message():
+    anomaly = get_only_anomaly(check(STALE))
     assert anomaly.kind == "stale-read"
     assert anomaly.message == (
         "process 0 wrote 2 (#2-#3), acknowledged; after that process 1 read 1 (#4-#5), though 1 had been acknowledged (#1) before the "
@@ -60,7 +60,7 @@ def test_a_stale_read_is_told_in_plain_words():
 
 
 def test_reading_the_initial_value_after_an_acknowledged_write_is_stale():
-    anomaly = the_one(check("0 invoke write 1\n0 ok write 1\n1 invoke read null\n1 ok read null"))
+    anomaly = get_only_anomaly(check("0 invoke write 1\n0 ok write 1\n1 invoke read null\n1 ok read null"))
     assert anomaly.kind == "stale-read" and "null was there from the start" in anomaly.message and anomaly.ops == [0, 1, 2, 3]
 
 
@@ -73,7 +73,7 @@ def test_a_second_reader_may_not_go_back_while_the_write_is_still_open():
     2 ok read null
     0 ok write 1
     """
-    assert the_one(check(text)).kind == "stale-read"
+    assert get_only_anomaly(check(text)).kind == "stale-read"
 
 
 def test_concurrent_reads_may_see_either_value():
@@ -81,10 +81,10 @@ def test_concurrent_reads_may_see_either_value():
     assert check(text).valid is True
 
 
-def test_a_read_of_a_write_not_yet_invoked_and_one_of_nobodys_value():
-    future = the_one(check("0 invoke read null\n0 ok read 1\n1 invoke write 1\n1 ok write 1"))
+def test_future_read_and_unwritten_value_are_reported():
+    future = get_only_anomaly(check("0 invoke read null\n0 ok read 1\n1 invoke write 1\n1 ok write 1"))
     assert future.kind == "future-read" and "before the write of that value was even invoked" in future.message
-    phantom = the_one(check("0 invoke read null\n0 ok read 7"))
+    phantom = get_only_anomaly(check("0 invoke read null\n0 ok read 7"))
     assert phantom.kind == "unwritten-value" and "7 was never written" in phantom.message
 
 
@@ -110,11 +110,11 @@ def test_a_crashed_write_may_happen_late_or_never_but_not_be_undone(first, secon
 
 def test_the_value_of_a_failed_write_was_never_written():
     text = "0 invoke write 1\n0 fail write 1\n1 invoke read null\n1 ok read {}"
-    assert the_one(check(text.format(1))).kind == "unwritten-value"
+    assert get_only_anomaly(check(text.format(1))).kind == "unwritten-value"
     assert check(text.format("null")).valid is True
 
 
-def test_failed_and_crashed_reads_say_nothing():
+def test_failed_and_crashed_reads_are_ignored():
     text = "0 invoke write 1\n0 ok write 1\n1 invoke read null\n1 fail read 9\n2 invoke read null\n2 info read 9\n0 invoke read null"
     assert check(text).valid == "unknown"
     assert check(text + "\n3 invoke read null\n3 ok read 1").valid is True
@@ -132,31 +132,31 @@ def test_failed_and_crashed_reads_say_nothing():
         ("0 invoke cas [null,1]\n1 invoke cas [1,null]\n0 ok cas [null,1]\n1 ok cas [1,null]", True),
     ],
 )
-def test_the_rules_of_cas(text, valid):
+def test_cas_histories_get_the_right_verdict(text, valid):
     assert check(text, model="cas-register").valid is valid
 
 
 def test_two_changes_of_one_value_are_a_lost_update():
     text = "0 invoke cas [null,1]\n1 invoke cas [null,2]\n0 ok cas [null,1]\n1 ok cas [null,2]"
-    anomaly = the_one(check(text, model="cas-register"))
+    anomaly = get_only_anomaly(check(text, model="cas-register"))
     assert anomaly.kind == "lost-update" and "only one can have" in anomaly.message
     crashed = text.replace("0 ok cas [null,1]", "0 info cas [null,1]")
     assert check(crashed, model="cas-register").valid is True
     seen = crashed + "\n2 invoke read null\n2 ok read 1"
-    anomaly = the_one(check(seen, model="cas-register"))
+    anomaly = get_only_anomaly(check(seen, model="cas-register"))
     assert anomaly.message.endswith("process 2 read 1 (#4-#5), so that change did happen.") and anomaly.ops == [0, 1, 2, 3, 4, 5]
 
 
-def test_a_crashed_cas_of_a_value_that_never_was_did_not_happen():
+def test_crashed_cas_from_an_unwritten_value_has_no_effect():
     text = "0 invoke cas [9,1]\n0 info cas [9,1]\n1 invoke read null\n1 ok read {}"
     assert check(text.format("null"), model="cas-register").valid is True
-    anomaly = the_one(check(text.format(1), model="cas-register"))
+    anomaly = get_only_anomaly(check(text.format(1), model="cas-register"))
     assert anomaly.kind == "unwritten-value" and anomaly.message.startswith("process 0 changed 9 to 1") and anomaly.ops == [0, 1, 2, 3]
 
 
-def test_a_cas_to_the_same_value_is_no_write_of_it():
+def test_cas_to_the_same_value_does_not_write_it():
     text = "0 invoke cas [3,3]\n0 ok cas [3,3]\n1 invoke cas [3,2]\n1 ok cas [3,2]"
-    assert the_one(check(text, model="cas-register")).kind != "lost-update"
+    assert get_only_anomaly(check(text, model="cas-register")).kind != "lost-update"
     assert check("0 invoke write 3\n0 ok write 3\n" + text, model="cas-register").valid is True
 
 
@@ -179,7 +179,7 @@ def test_many_crashed_ops_into_one_value_are_counted_right():
         assert check("\n".join(crashed + steps), model="cas-register").valid is valid
 
 
-def test_a_shorter_way_without_a_write_is_no_better_where_a_write_went_unseen():
+def test_crashed_cas_does_not_subsume_a_chain_that_hides_a_write():
     """9 is written between 0 and 7 and never read, so the crashed write follows it. The crashed cas from 0 is needed later."""
     crashed = "2 invoke write 5\n3 invoke cas [5,7]\n4 invoke cas [0,7]\n"
     read = "0 invoke read null\n0 ok read 7\n"
@@ -189,9 +189,9 @@ def test_a_shorter_way_without_a_write_is_no_better_where_a_write_went_unseen():
         assert check(text.replace(spared, ""), model="cas-register").valid is False
 
 
-def test_changes_that_follow_each_other_in_a_circle():
+def test_cycle_of_cas_is_reported():
     text = "0 invoke cas [1,2]\n1 invoke cas [2,1]\n0 ok cas [1,2]\n1 ok cas [2,1]"
-    assert "form a cycle" in the_one(check(text, model="cas-register")).message
+    assert "form a cycle" in get_only_anomaly(check(text, model="cas-register")).message
 
 
 @pytest.mark.parametrize(
@@ -208,13 +208,13 @@ def test_true_one_and_one_point_zero_are_three_values():
     text = "0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 ok read {}"
     assert check(text.format("1")).valid is True
     for other in ("true", "1.0", '"1"', "[1]"):
-        assert the_one(check(text.format(other))).kind == "unwritten-value"
+        assert get_only_anomaly(check(text.format(other))).kind == "unwritten-value"
     assert check("0 invoke write true\n0 ok write true\n0 invoke write 1\n0 ok write 1").facts["by_zones"] == 1
-    anomaly = the_one(check(text.format('{"a":[true]}')))
+    anomaly = get_only_anomaly(check(text.format('{"a":[true]}')))
     assert "read {'a': [True]}" in anomaly.message and anomaly.witness["operations"][0]["a"] == {"a": [True]}
 
 
-def test_another_initial_value():
+def test_initial_option_sets_the_initial_value():
     assert check("0 invoke read null\n0 ok read 0", initial=0).valid is True
     assert check("0 invoke read null\n0 ok read null", initial=0).valid is False
 
@@ -222,26 +222,26 @@ def test_another_initial_value():
 # cases on which other checkers fail or time out
 
 
-def test_row_12_an_invalid_cas_history_has_a_verdict_and_a_window():
+def test_invalid_cas_history_has_a_verdict_and_a_window():
     text = STALE + "2 invoke cas [2,3]\n2 ok cas [2,3]\n2 invoke write 1\n2 ok write 1"  # 1 is written twice: searched, not zoned
     verdict = check(text, model="cas-register")
     assert verdict.facts == {"keys": 1, "by_zones": 0, "by_search": 1}
-    assert (the_one(verdict).kind, the_one(verdict).ops) == ("stale-read", [0, 1, 2, 3, 4, 5])
-    assert the_one(verdict).witness["stuck"] == 4
-    assert the_one(verdict).witness["next"][0] == {"call": 4, "possible": [], "impossible": [{"state": "is 2", "why": "it needs 1"}]}
+    assert (get_only_anomaly(verdict).kind, get_only_anomaly(verdict).ops) == ("stale-read", [0, 1, 2, 3, 4, 5])
+    assert get_only_anomaly(verdict).witness["stuck"] == 4
+    assert get_only_anomaly(verdict).witness["next"][0] == {"call": 4, "possible": [], "impossible": [{"state": "is 2", "why": "it needs 1"}]}
 
 
 @pytest.mark.parametrize("clients", [20, 100])
-def test_row_13_unique_values_at_any_concurrency(clients):
+def test_unique_values_are_decided_at_any_concurrency(clients):
     recorded = valid_history(10_000, 1, clients=clients, crashed=20)
     start = time.perf_counter()
     verdict = check(recorded)
     assert verdict.valid is True and verdict.facts["by_zones"] == 1 and time.perf_counter() - start < 5
-    spoiled = ending(recorded, ("write", 10**6), ("write", 10**6 + 1), ("read", 10**6))
-    assert the_one(check(spoiled)).kind == "stale-read"
+    spoiled = append_ops(recorded, ("write", 10**6), ("write", 10**6 + 1), ("read", 10**6))
+    assert get_only_anomaly(check(spoiled)).kind == "stale-read"
 
 
-def ending(recorded, *steps):
+def append_ops(recorded, *steps):
     """Return the history followed by these operations, one after the other, by a new process."""
     ops = list(recorded.ops)
     for f, value in steps:
@@ -252,31 +252,31 @@ def ending(recorded, *steps):
 
 
 @pytest.mark.parametrize(("crashed", "clients"), [(10, 5), (30, 5), (60, 5), (9, 10)])
-def test_row_13_crashed_cas_and_a_violation_at_the_very_end(crashed, clients):
+def test_late_violation_is_found_despite_crashed_cas(crashed, clients):
     recorded = valid_history(1000 if clients == 5 else 200, 7, clients=clients, kind="cas", crashed=crashed)
     start = time.perf_counter()
     assert check(recorded, model="cas-register").valid is True
-    spoiled = ending(recorded, ("write", 77), ("cas", [77, 78]), ("read", 77))
-    anomaly = the_one(check(spoiled, model="cas-register"))
+    spoiled = append_ops(recorded, ("write", 77), ("cas", [77, 78]), ("read", 77))
+    anomaly = get_only_anomaly(check(spoiled, model="cas-register"))
     assert time.perf_counter() - start < 8  # on an idle machine: 1
     assert anomaly.kind == "stale-read" and len(anomaly.ops) <= 6 and anomaly.ops[-1] == len(spoiled) - 1
 
 
-def test_a_violation_that_no_crashed_op_could_explain_is_found_before_they_are_counted():
+def test_unlimited_pass_finds_a_violation_that_no_crashed_op_explains():
     recorded = valid_history(1000, 0, clients=10, kind="cas", crashed=58)
-    spoiled = ending(recorded, ("write", 77), ("cas", [77, 78]), ("read", 77))
+    spoiled = append_ops(recorded, ("write", 77), ("cas", [77, 78]), ("read", 77))
     for budget in (5_000, 50_000):  # by Python alone, too
-        assert the_one(check(spoiled, model="cas-register", budget=budget)).kind == "stale-read"
+        assert get_only_anomaly(check(spoiled, model="cas-register", budget=budget)).kind == "stale-read"
     assert check(recorded, model="cas-register", budget=400_000).valid is True
 
 
-def test_row_14_a_crashed_write_that_nobody_reads_may_be_why_a_cas_failed():
+def test_unread_crashed_write_may_explain_a_failed_cas():
     text = "0 invoke write 7\n0 info write 7\n1 invoke cas [0,1]\n1 fail cas [0,1]"
     assert check(text, model="cas-register", initial=0).valid is True
     assert check(text, model="cas-register", initial=0, failed_cas="observes").valid is True
     alone = "1 invoke cas [0,1]\n1 fail cas [0,1]"
     assert check(alone, model="cas-register", initial=0).valid is True
-    anomaly = the_one(check(alone, model="cas-register", initial=0, failed_cas="observes"))
+    anomaly = get_only_anomaly(check(alone, model="cas-register", initial=0, failed_cas="observes"))
     assert "failed to change 0" in anomaly.message
 
 
@@ -293,14 +293,14 @@ KV = """
 
 
 @pytest.mark.parametrize(("seen", "valid"), [("xz", True), ("xyz", True), ("xzy", True), ("x", False), ("z", False), ("xy", False)])
-def test_a_kv_with_appends(seen, valid):
+def test_kv_with_appends_gets_the_right_verdict(seen, valid):
     verdict = check(KV + f'2 ok get {{"key":"a","value":"{seen}"}}', model="kv")
     assert verdict.valid is valid
     if not valid:
-        assert the_one(verdict).key == "a" and the_one(verdict).kind == ("stale-read" if seen == "x" else None)
+        assert get_only_anomaly(verdict).key == "a" and get_only_anomaly(verdict).kind == ("stale-read" if seen == "x" else None)
 
 
-def test_null_is_a_key_that_is_not_there_to_a_cas_of_a_kv_as_well():
+def test_kv_cas_treats_null_as_a_missing_key():
     done = '0 invoke cas {"key":"a","value":[null,"x"]}\n0 ok cas {"key":"a","value":[null,"x"]}\n'
     assert check(done + '1 invoke get {"key":"a","value":null}\n1 ok get {"key":"a","value":"x"}', model="kv").valid is True
     assert check(done + '1 invoke get {"key":"a","value":null}\n1 ok get {"key":"a","value":null}', model="kv").valid is False
@@ -312,7 +312,7 @@ def with_key(text, key, last):
     return History(ops)
 
 
-def test_each_key_is_judged_by_itself_and_named():
+def test_each_key_is_checked_and_reported_separately():
     stale = [op for key, last in ((1, 1), (2, 2), (3, 1)) for op in with_key(STALE, key, last).ops]
     text = History([msgspec.structs.replace(op, index=i) for i, op in enumerate(stale)])
     verdict = check(text)
@@ -324,7 +324,7 @@ def test_jepsens_independent_keys_are_tuples():
     text = '0 invoke write ["a",1]\n0 ok write ["a",1]\n1 invoke read ["b",null]\n1 ok read ["b",null]\n'
     text += '1 invoke read ["a",null]\n1 ok read ["a",{}]'
     assert check(text.format(1)).valid is True
-    assert the_one(check(text.format("null"))).key == "a"
+    assert get_only_anomaly(check(text.format("null"))).key == "a"
 
 
 def test_unknown_when_the_budget_is_spent():
@@ -334,7 +334,7 @@ def test_unknown_when_the_budget_is_spent():
     assert check(recorded, model="cas-register").valid is True
 
 
-def test_a_weaker_promise_is_judged_by_its_own_checker():
+def test_weaker_model_is_checked_by_its_own_checker():
     verdict = LinearizableRegister().check(history(STALE), CheckContext(expected="sequential"))
     assert verdict.valid is True and "linearizable" in verdict.not_models and verdict.holds == ["sequential"]
     assert verdict.counts == {"nonlinearizable": 1} and "which sequential does not promise" in verdict.reason
@@ -351,7 +351,7 @@ def test_a_weaker_promise_is_judged_by_its_own_checker():
         ("0 invoke read null\n0 invoke read null", "still pending"),
     ],
 )
-def test_what_is_no_register_history_is_refused_with_the_op(text, told):
+def test_malformed_history_error_names_the_op(text, told):
     with pytest.raises(HistoryError) as caught:
         check(text)
     assert told in str(caught.value) and "op " in str(caught.value)
@@ -371,7 +371,7 @@ def test_one_spoiled_read_in_ten_thousand_ops_is_found_and_named(kind):
         op = reads[at]
         spoiled = msgspec.structs.replace(op, value={**op.value, "value": value})
         verdict = check(History([spoiled if other is op else other for other in recorded.ops]), model=model)
-        anomaly = the_one(verdict)
+        anomaly = get_only_anomaly(verdict)
         assert anomaly.kind == name and anomaly.key == op.value["key"] and op.index in anomaly.ops and len(anomaly.ops) <= 8, anomaly
 
 
@@ -381,13 +381,13 @@ def test_a_lost_acknowledged_write_and_a_dirty_failed_one_are_found():
     written = [op for op in recorded.ops if op.type == "ok" and op.f == "write" and op.value["value"] in seen]
     victim = written[len(written) // 2]
     failed = msgspec.structs.replace(victim, type="fail")
-    anomaly = the_one(check(History([failed if op is victim else op for op in recorded.ops])))
+    anomaly = get_only_anomaly(check(History([failed if op is victim else op for op in recorded.ops])))
     assert anomaly.kind == "unwritten-value" and f"{victim.value['value']} was never written" in anomaly.message
 
 
-def test_the_verifier_refuses_what_is_no_proof():
+def test_verifier_rejects_false_witnesses():
     recorded = history(STALE + "1 invoke write 1\n1 ok write 1\n")
-    anomaly = the_one(check(recorded))
+    anomaly = get_only_anomaly(check(recorded))
     quotes = anomaly.witness["operations"]
 
     def verifies(operations):
@@ -404,7 +404,7 @@ def test_the_verifier_refuses_what_is_no_proof():
     assert not verifies([*quotes, quotes[0]])
 
 
-def test_nothing_is_valid_by_absence():
+def test_history_without_observations_is_unknown():
     for text in ("0 invoke write 1\n0 ok write 1", "0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 fail read null", ""):
         verdict = check(text)
         assert verdict.valid == "unknown" and "nothing was observed" in verdict.reason

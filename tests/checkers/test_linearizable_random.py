@@ -7,16 +7,16 @@ import pytest
 from splitbrain.checkers.linearizable import LinearizableRegister, compiled, verify_witness
 from splitbrain.checkers.linearizable import search as searching
 from splitbrain.checkers.linearizable import window as windows
-from splitbrain.checkers.linearizable.operations import INFINITY, Operation, by_key
+from splitbrain.checkers.linearizable.operations import INFINITY, Operation, operations_by_key
 from splitbrain.checkers.linearizable.search import search
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_linearizable as oracle
 from testkit.checkers.compare_linearizable import compare
 from testkit.checkers.histories_linearizable import valid_history
 
 
 @pytest.mark.parametrize("kind", oracle.KINDS)
-def test_random_histories_are_judged_as_the_definition_says(kind):
+def test_random_histories_match_the_oracle(kind):
     histories = [oracle.random_history(random.Random(f"{kind} {i}"), kind) for i in range(1500)]
     compared = [compare(history, kind) for history in histories]
     for i, one in enumerate(compared):
@@ -29,9 +29,9 @@ def test_random_histories_are_judged_as_the_definition_says(kind):
 
 
 @pytest.mark.parametrize("kind", ["crashing-cas", "observing-cas"])
-def test_the_quick_tries_before_the_complete_search_settle_nothing_wrongly(kind, monkeypatch):
-    monkeypatch.setattr(searching, "FEW", 0)
-    monkeypatch.setattr(searching, "BEAMS", (1,))
+def test_unlimited_and_beam_passes_match_the_oracle(kind, monkeypatch):
+    monkeypatch.setattr(searching, "MAX_CRASHED_FOR_DIRECT_SEARCH", 0)
+    monkeypatch.setattr(searching, "BEAM_WIDTHS", (1,))
     for i in range(2500):
         history = oracle.random_history(random.Random(f"quick {kind} {i}"), kind)
         assert not compare(history, kind).differences, (kind, i)
@@ -39,13 +39,13 @@ def test_the_quick_tries_before_the_complete_search_settle_nothing_wrongly(kind,
 
 @pytest.mark.parametrize("kind", [kind for kind in oracle.KINDS if kind != "kv"])
 @pytest.mark.parametrize(("few", "beam"), [(6, 8), (0, 1)])
-def test_the_compiled_search_says_what_the_search_in_python_says(kind, few, beam, monkeypatch):
-    monkeypatch.setattr(compiled, "FEW", few)
-    monkeypatch.setattr(compiled, "BEAMS", (beam,))
-    monkeypatch.setattr(searching, "FEW", few)
+def test_compiled_search_matches_python_search(kind, few, beam, monkeypatch):
+    monkeypatch.setattr(compiled, "MAX_CRASHED_FOR_DIRECT_SEARCH", few)
+    monkeypatch.setattr(compiled, "BEAM_WIDTHS", (beam,))
+    monkeypatch.setattr(searching, "MAX_CRASHED_FOR_DIRECT_SEARCH", few)
     for i in range(150):
         history = oracle.random_history(random.Random(f"compiled {kind} {i}"), kind)
-        keys = by_key(history, "auto", "observes" if kind == "observing-cas" else "nothing", "cas-register")
+        keys = operations_by_key(history, "auto", "observes" if kind == "observing-cas" else "nothing", "cas-register")
         for operations in keys.values():
             usable, stuck = compiled.compiled_search(operations, searching.prepare(operations), None, 1000)
             assert usable
@@ -59,17 +59,17 @@ def test_the_compiled_search_says_what_the_search_in_python_says(kind, few, beam
 def test_the_compiled_search_finds_an_order_of_larger_histories_of_few_values(values):
     for seed in range(12):  # a configuration with fewer applied ops must not be dropped for one with more
         history = valid_history(120, seed, clients=8, kind="cas", values=values)
-        for operations in by_key(history, "auto", "nothing", "cas-register").values():
+        for operations in operations_by_key(history, "auto", "nothing", "cas-register").values():
             assert compiled.compiled_search(operations, searching.prepare(operations), None, 100_000) == (True, None), seed
 
 
-def test_where_masks_do_not_fit_python_searches_on():
+def test_python_search_takes_over_when_masks_do_not_fit():
     many = [Operation("write", i % 5, None, i, 1000 + i, i, -1, i) for i in range(70)]
     assert compiled.compiled_search(many, searching.prepare(many), None, 10) == (False, None)
     assert search(many, None) is None
 
 
-def test_a_value_that_was_held_may_come_after_a_write_that_nobody_saw():
+def test_held_read_may_follow_an_unobserved_write():
     held = Operation("held", 5, None, 0, 3, 0, 3, 0)
     write, read = Operation("write", 7, None, 1, 4, 1, 4, 1), Operation("read", 5, None, 5, 6, 5, 6, 2)
     for operations in ([held, write, read], [held, write, read._replace(a=7)]):
@@ -79,7 +79,7 @@ def test_a_value_that_was_held_may_come_after_a_write_that_nobody_saw():
     assert search([held, *late], None) is not None
 
 
-def test_writes_go_unseen_right_before_crashed_ones_that_leave_the_value_that_is_there():
+def test_crashed_ops_that_restore_the_value_can_hide_a_write():
     cas, write = Operation("cas", None, 2, 2, 4, 2, 4, 0), Operation("write", 3, None, 3, 5, 3, 5, 1)
     read = Operation("read", 2, None, 6, 7, 6, 7, 0)
     same = Operation("write", None, None, 0, INFINITY, 0, -1, 2)
@@ -91,8 +91,8 @@ def test_writes_go_unseen_right_before_crashed_ones_that_leave_the_value_that_is
         assert usable and (stuck is None) is explained
 
 
-def test_windows_that_begin_with_a_value_that_was_held_are_proved(monkeypatch):
-    monkeypatch.setattr(windows, "SMALL", 1)
+def test_anchored_windows_pass_verification(monkeypatch):
+    monkeypatch.setattr(windows, "SMALL_WINDOW_OPS", 1)
     anchored = 0
     for i in range(600):
         history = oracle.random_history(random.Random(f"held crashing-cas {i}"), "crashing-cas")

@@ -4,15 +4,15 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend, verify_witness
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from tests.checkers.list_append_examples import ONE_OF_EACH, a, history, judge, r, serial
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
-def test_each_anomaly_is_found_by_its_name(type_):
+def test_each_anomaly_type_is_detected(type_):
     verdict = judge(ONE_OF_EACH[type_])
     assert verdict.valid is False
     assert type_ in verdict.counts
@@ -22,7 +22,7 @@ def test_each_anomaly_is_found_by_its_name(type_):
     assert "strict-serializable" in anomaly.rules_out and "strict-serializable" not in verdict.holds
 
 
-def test_the_message_quotes_the_transactions_and_proves_each_edge():
+def test_message_quotes_transactions_and_explains_each_edge():
     recorded = serial((0, [a("x", 1), r("y", 2, 3, 4, 5, 6, 7, 8, 9, 10)]), (1, [r("x")]))
     anomaly = next(x for x in judge(recorded).anomalies if x.type == "G-single-item-realtime")
     assert anomaly.message == (
@@ -50,7 +50,7 @@ def graph(*edges):
     return history(*sorted(txns.items()))
 
 
-def test_adjacent_rw_do_not_pass_for_nonadjacent_ones():
+def test_adjacent_rw_edges_are_not_classified_as_nonadjacent():
     long = [("rw", 0, 1), ("wr", 1, 2), ("wr", 2, 3), ("rw", 3, 4), ("wr", 4, 5), ("wr", 5, 0)]
     shorter = [("rw", 2, 6), ("rw", 6, 5), ("wr", 6, 7), ("wr", 7, 5)]  # 0 1 2 6 5 is a cycle of five, but touches at 6
     verdict = judge(graph(*long, *shorter))
@@ -60,7 +60,7 @@ def test_adjacent_rw_do_not_pass_for_nonadjacent_ones():
 
 
 @pytest.mark.parametrize("rings", [[(0, 1, 2), (3, 4, 5, 6)], [(0, 1, 2, 3), (4, 5, 6)]])
-def test_of_several_cycles_the_shortest_is_shown_wherever_it_is(rings):
+def test_shortest_cycle_of_a_component_is_reported(rings):
     reads = [("wr", ring[i - 1], ring[i]) for ring in rings for i in range(len(ring))]
     verdict = judge(graph(*reads, ("rw", 0, 6), ("rw", 5, 1)))  # joined into one component
     cycle = next(anomaly for anomaly in verdict.anomalies if anomaly.type == "G1c")
@@ -73,7 +73,7 @@ def test_null_and_the_empty_list_are_the_same_list(values):
     assert judge(serial((0, [["r", "x", values[0]]]), (1, [["r", "x", values[1]], a("x", 1)]), (2, [r("x", 1)]))).valid is True
 
 
-def test_one_true_and_a_float_are_three_elements():
+def test_elements_and_keys_are_compared_by_type():
     recorded = history((0, [a("x", 1), a("x", True), a("x", 1.0), a("x", "1"), r("x", 1, True, 1.0, "1")]), (1, [r(1)]), (2, [r(True)]))
     assert judge(recorded).valid is True
     assert judge(history((0, [a("x", 1)]), (1, [r("x", True)]))).counts == {"garbage-read": 1}
@@ -86,7 +86,7 @@ def test_an_element_of_an_unknown_writer_may_be_read():
     assert judge(history((0, [a("x", 1)], "open"), (1, [r("x", 1)]))).valid is True
 
 
-def test_an_observed_unknown_writer_has_dependencies_an_unobserved_one_has_none():
+def test_unknown_writer_has_dependencies_only_if_observed():
     both = [(0, [a("x", 1), a("y", 1)], "info"), (1, [r("x", 1), r("y")]), (2, [r("y", 1)])]
     assert judge(history(*both)).counts == {"fractured-read": 1, "G-single-item": 1}
     assert judge(history(*both[:2])).counts == {"fractured-read": 1, "G-single-item": 1}  # its other append happened too, read or not
@@ -95,7 +95,7 @@ def test_an_observed_unknown_writer_has_dependencies_an_unobserved_one_has_none(
     assert judge(serial((0, [a("x", 1)]), (1, [r("x")]))).valid is False  # it was acknowledged
 
 
-def test_what_an_aborted_transaction_read_proves_nothing():
+def test_reads_of_aborted_transactions_are_ignored():
     unsure = [["append", "x", 2], ["r", "x", [2]]]
     assert judge(history((0, [a("x", 1)]), (1, unsure, "info"), (2, [r("x", 1)]))).valid is True
     assert judge(history((0, [a("x", 1)]), (1, [r("x", 7)], "fail"), (2, [r("x", 1)]))).valid is True
@@ -108,18 +108,18 @@ def test_a_lost_acknowledged_append_is_found_though_others_follow_it():
     assert verdict.counts == {"G0-realtime": 1, "G-single-item-realtime": 1}
 
 
-def test_nothing_is_said_of_an_element_appended_twice():
+def test_element_appended_twice_gives_unknown():
     verdict = judge(history((0, [a("x", 1)]), (1, [a("x", 1)], "fail"), (2, [r("x", 1)])))
     assert verdict.valid == "unknown" and verdict.reason == "1 is appended to x twice (#0, #1): a read of it does not show which one it saw"
 
 
 @pytest.mark.parametrize("txns", [[], [(0, [a("x", 1)])], [(0, [r("x")], "fail")], [(0, [r("x")], "info"), (1, [a("x", 1)])]])
-def test_a_history_without_a_successful_read_proves_nothing(txns):
+def test_history_without_a_successful_read_is_unknown(txns):
     verdict = judge(history(*txns))
     assert verdict.valid == "unknown" and verdict.holds == [] and "nothing was observed" in verdict.reason
 
 
-def test_the_promise_decides_what_is_tolerated():
+def test_promised_model_decides_which_anomalies_are_allowed():
     skew = ONE_OF_EACH["G2-item"]
     allowed = judge(skew, "snapshot-isolation")
     assert allowed.valid is True and allowed.reason == "snapshot-isolation allows what was found: G2-item"
@@ -136,11 +136,11 @@ def test_the_promise_decides_what_is_tolerated():
     assert judge(skew, "linearizable").valid == "unknown"
 
 
-def test_a_valid_history_upholds_the_strongest_model_alone():
+def test_valid_history_lists_only_the_strongest_model():
     assert judge(serial((0, [a("x", 1)]), (1, [r("x", 1)]))).holds == ["strict-serializable"]
 
 
-def test_wrong_names_and_histories_of_other_things_are_refused_in_words():
+def test_unknown_model_and_malformed_ops_are_rejected():
     with pytest.raises(UsageError, match="no consistency model 'serialisable'"):
         ListAppend("serialisable")
     for value, seen in [
@@ -156,7 +156,7 @@ def test_wrong_names_and_histories_of_other_things_are_refused_in_words():
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
-def test_a_witness_that_was_tampered_with_proves_nothing(type_):
+def test_tampered_witness_is_rejected(type_):
     recorded = ONE_OF_EACH[type_]
     anomaly = next(x for x in judge(recorded).anomalies if x.type == type_)
 
@@ -182,7 +182,7 @@ def test_a_witness_that_was_tampered_with_proves_nothing(type_):
     assert not verify_witness(recorded, altered(txns=quoted))
 
 
-def test_a_file_that_knows_only_the_order_of_each_process_has_no_real_time():
+def test_session_history_ignores_real_time():
     """The second process misses an acknowledged append, which only real time forbids."""
     ops = [
         Op(0, 0, 0, "invoke", "txn", [["append", 1, 1]]),
@@ -198,7 +198,7 @@ def test_a_file_that_knows_only_the_order_of_each_process_has_no_real_time():
 
 
 @pytest.mark.parametrize(("read", "type_"), [([7], "garbage-read"), ([5], "G1a"), ([2], "G1b")])
-def test_an_unknown_transaction_that_was_observed_is_held_to_what_it_reports(read, type_):
+def test_reads_of_an_observed_unknown_transaction_are_checked(read, type_):
     txns = [(0, [a("y", 5)], "fail"), (1, [a("y", 2), a("y", 3)]), (2, [["r", "y", read], a("x", 1)], "info"), (3, [r("x", 1)])]
     verdict = judge(history(*txns))
     assert verdict.valid is False and type_ in verdict.counts

@@ -8,25 +8,25 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend, dependencies, verify_witness
-from splitbrain.checkers.list_append.arrays import lists_of
-from splitbrain.checkers.list_append.checker import judge as by_rules
-from splitbrain.checkers.list_append.selected import judge_lists
+from splitbrain.checkers.list_append.arrays import build_list_arrays
+from splitbrain.checkers.list_append.checker import check_list_txns as by_rules
+from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
 from splitbrain.checkers.models import implied
-from splitbrain.checkers.transactions.txns import read_txns
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.transactions.txns import read_list_txns
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_list_append import valid_history
-from tests.checkers.list_append_examples import ONE_OF_EACH, dense
+from tests.checkers.list_append_examples import ONE_OF_EACH, renumber
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
-LARGE = 1500
+TXN_COUNT = 1500
 
 
 @pytest.fixture(scope="module")
 def large():
-    return valid_history(LARGE, seed=1)
+    return valid_history(TXN_COUNT, seed=1)
 
 
 def judge(history, consistency=""):
@@ -36,7 +36,7 @@ def judge(history, consistency=""):
     return verdict
 
 
-def changed(history, change):
+def map_completions(history, change):
     """Return the history with each completion replaced by `change(op)`, unless that is None."""
     ops = []
     for op in history.ops:
@@ -45,10 +45,10 @@ def changed(history, change):
     return History(ops)
 
 
-def once(history, wanted, change):
+def change_one(history, wanted, change):
     """Apply `change` to the first ok completion past the middle whose value satisfies `wanted`."""
     at = next(op.index for op in history.ops[len(history) // 2 :] if op.type == "ok" and wanted(op.value))
-    return changed(history, lambda op: change(op) if op.index == at else None)
+    return map_completions(history, lambda op: change(op) if op.index == at else None)
 
 
 def rewrite_reads(op, edit):
@@ -60,7 +60,7 @@ def rewrite_reads(op, edit):
     return msgspec.structs.replace(op, value=edited)
 
 
-def reads_alone(value):
+def is_single_long_read(value):
     return len(value) == 1 and value[0][0] == "r" and len(value[0][2]) > 12  # older than any client that is still at work
 
 
@@ -78,7 +78,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
         for op in planted.ops
     ]
     half = len(large) // 2
-    recorded = dense([*large.ops[:half], *renamed, *large.ops[half:]])
+    recorded = renumber([*large.ops[:half], *renamed, *large.ops[half:]])
     verdict = judge(recorded)
     alone = ListAppend().check(planted, CheckContext())
     assert verdict.counts == alone.counts and type_ in verdict.counts
@@ -96,8 +96,8 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
         (lambda read: [], {"G-single-item-realtime"}),
     ],
 )
-def test_one_read_that_was_altered_is_found(large, edit, types):
-    recorded = once(large, reads_alone, lambda op: rewrite_reads(op, edit))
+def test_altered_read_is_detected(large, edit, types):
+    recorded = change_one(large, is_single_long_read, lambda op: rewrite_reads(op, edit))
     verdict = judge(recorded)
     assert verdict.valid is False and types <= verdict.counts.keys()
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies[:2])
@@ -105,7 +105,7 @@ def test_one_read_that_was_altered_is_found(large, edit, types):
 
 def test_a_failed_writer_that_was_read_is_an_aborted_read_and_a_dirty_update(large):
     mentioned = Counter((k, e) for op in large.ops if op.type == "ok" for f, k, v in op.value if f == "r" for e in v)
-    recorded = once(large, lambda value: len(value) == 1 and value[0][0] == "append" and mentioned[tuple(value[0][1:])] > 3, _fail)
+    recorded = change_one(large, lambda value: len(value) == 1 and value[0][0] == "append" and mentioned[tuple(value[0][1:])] > 3, _fail)
     verdict = judge(recorded)
     assert {"G1a", "dirty-update"} <= verdict.counts.keys() <= {"G1a", "dirty-update"}
 
@@ -114,7 +114,7 @@ def _fail(op):
     return msgspec.structs.replace(op, type="fail")
 
 
-def test_five_percent_of_stale_transactions_are_judged_exactly_and_twice_the_same():
+def test_stale_history_gets_a_verified_and_deterministic_verdict():
     recorded = valid_history(3000, seed=2, stale=0.05)
     verdict = judge(recorded)
     assert verdict.valid is False
@@ -156,24 +156,24 @@ def dead_replica(count, seed, late=False):
         appends = len(ops) > count if late else rng.random() < 0.5
         open_[process] = Op(0, 0, process, "invoke", "txn", [["append", "x", len(ops)] if appends else ["r", "x", []]])
         ops.append(open_[process])
-    return dense(ops)
+    return renumber(ops)
 
 
-def test_who_reads_nothing_of_thousands_of_appends_is_told_so():
+def test_dead_replica_with_millions_of_pairs_is_detected():
     """There are twelve million pairs of a reader and a missed append; building all would take minutes and gigabytes."""
     verdict = ListAppend().check(dead_replica(7000, 1), CheckContext())
     assert verdict.valid is False and verdict.counts == {"G-single-item-process": 1, "G-single-item-realtime": 1}
     assert ListAppend().check(dead_replica(7000, 1, late=True), CheckContext()).valid is True
 
 
-def test_what_some_pairs_of_readers_and_appends_show_is_true_and_they_prove_nothing_else(monkeypatch):
+def test_limiting_reader_append_pairs_keeps_the_verdict_sound(monkeypatch):
     histories = [dead_replica(60, seed) for seed in range(4)] + [valid_history(60, seed, keys=2, stale=0.3) for seed in range(12)]
-    exact = [by_rules(read_txns(history), "serializable") for history in histories]
-    monkeypatch.setattr(dependencies, "MOST_PAIRS", 0)
-    monkeypatch.setattr(dependencies, "NEAR", 2)
+    exact = [by_rules(read_list_txns(history), "serializable") for history in histories]
+    monkeypatch.setattr(dependencies, "MAX_PAIRS", 0)
+    monkeypatch.setattr(dependencies, "NEARBY_APPENDS", 2)
     unknown = 0
     for history, whole in zip(histories, exact, strict=True):
-        for some in (by_rules(read_txns(history), "serializable"), judge_lists(lists_of(history), "serializable")):
+        for some in (by_rules(read_list_txns(history), "serializable"), check_list_arrays(build_list_arrays(history), "serializable")):
             unknown += some.valid == "unknown"
             assert some.valid in (whole.valid, "unknown") and implied(some.holds) <= implied(whole.holds)
             assert {*some.not_models, *some.facts.get("also_not", ())} <= {*whole.not_models, *whole.facts.get("also_not", ())}

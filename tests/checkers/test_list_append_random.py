@@ -9,7 +9,7 @@ from testkit.checkers.compare_list_append import compare
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_random_histories_are_judged_as_the_definitions_say(seed):
+def test_checker_agrees_with_oracle_on_random_histories(seed):
     histories = [oracle.random_history(random.Random(seed * 10**6 + i)) for i in range(500)]
     compared = [compare(history) for history in histories]
     for i, one in enumerate(compared):

@@ -7,15 +7,15 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.list_append import unordered
-from splitbrain.checkers.list_append.checker import judge
-from splitbrain.checkers.list_append.proof import verify_witness
+from splitbrain.checkers.list_append.checker import check_list_txns
+from splitbrain.checkers.list_append.verifier import verify_witness
 from splitbrain.checkers.models import implied
-from splitbrain.checkers.transactions.txns import read_txns
+from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from testkit.checkers.compare_list_append import difference
+from splitbrain.harness.core.op import Op
+from testkit.checkers.compare_list_append import diff_paths
 from testkit.checkers.oracle_list_append import Facts, random_history
-from tests.checkers.list_append_examples import at_once
+from tests.checkers.list_append_examples import concurrent_history
 
 SNAPSHOTS = {
     "snapshot-isolation": (),
@@ -58,39 +58,39 @@ def true_models(history):
         facts.order = dict(zip(facts.keys, orders, strict=True))
         nodes = facts.committed
         reasons = {(i, j): facts.reasons(a, b) for i, a in enumerate(nodes) for j, b in enumerate(nodes) if i != j}
-        true |= {model for model, extra in SNAPSHOTS.items() if _keeps(reasons, {"ww", "wr", *extra})}
-        if not _single(reasons, len(nodes)):
+        true |= {model for model, extra in SNAPSHOTS.items() if _satisfies(reasons, {"ww", "wr", *extra})}
+        if not _has_g_single(reasons, len(nodes)):
             true.add("consistent-view")
     return true
 
 
-def _keeps(reasons, kinds):
+def _satisfies(reasons, kinds):
     without_rw = {pair for pair, why in reasons.items() if kinds & set(why)}
     rw = {pair for pair, why in reasons.items() if "rw" in why}
     steps = without_rw | {(a, d) for a, b in without_rw for c, d in rw if b == c}
-    return all(a != b for a, b in _closed(steps))
+    return all(a != b for a, b in _transitive_closure(steps))
 
 
-def _single(reasons, count):
-    without_rw = _closed({pair for pair, why in reasons.items() if {"ww", "wr"} & set(why)}) | {(i, i) for i in range(count)}
+def _has_g_single(reasons, count):
+    without_rw = _transitive_closure({pair for pair, why in reasons.items() if {"ww", "wr"} & set(why)}) | {(i, i) for i in range(count)}
     looped = any(a != b and (b, a) in without_rw for a, b in without_rw)
     return looped or any("rw" in why and (b, a) in without_rw for (a, b), why in reasons.items())
 
 
-def _closed(pairs):
+def _transitive_closure(pairs):
     found = set(pairs)
     while more := {(a, d) for a, b in found for c, d in found if b == c} - found:
         found |= more
     return found
 
 
-def test_two_blind_appends_to_one_key_beside_a_write_skew_are_no_snapshots_either_way():
-    history = at_once([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
+def test_write_skew_with_unread_appends_to_one_key_violates_snapshot_isolation():
+    history = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
     for model in ("snapshot-isolation", "consistent-view", "strong-snapshot-isolation"):
-        verdict = judge(read_txns(history), model)
+        verdict = check_list_txns(read_list_txns(history), model)
         assert verdict.valid is False and model in {*verdict.not_models, *verdict.facts["also_not"]}
         assert verdict.counts == {"G-single-item": 1, "G2-item": 1}
-        assert difference(history) is None
+        assert diff_paths(history) is None
     either = verdict.anomalies[0]
     assert verify_witness(history, either) and "consistent-view" in either.rules_out and "read-committed" not in either.rules_out
     assert either.message == (
@@ -99,13 +99,13 @@ def test_two_blind_appends_to_one_key_beside_a_write_skew_are_no_snapshots_eithe
         "never read, so it came later; so T1 comes before T2. If T1 came first: T2 observed j empty, and T1's append of 1 was never read, "
         "so it came later; so T2 comes before T1. Both cases are contradictions."
     )
-    apart = at_once([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "l", 2]])
-    assert judge(read_txns(apart), "snapshot-isolation").valid is True
+    apart = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "l", 2]])
+    assert check_list_txns(read_list_txns(apart), "snapshot-isolation").valid is True
 
 
-def test_what_is_not_proved_either_way_is_no_witness():
-    history = at_once([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
-    either = judge(read_txns(history), "snapshot-isolation").anomalies[0]
+def test_witness_that_does_not_refute_both_orders_is_rejected():
+    history = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
+    either = check_list_txns(read_list_txns(history), "snapshot-isolation").anomalies[0]
     for change in (lambda lines: lines[:1], lambda lines: [lines[0], lines[0]], lambda lines: [{**line, "key": "i"} for line in lines]):
         assert not verify_witness(
             history, msgspec.structs.replace(either, witness={**either.witness, "lines": change(either.witness["lines"])})
@@ -113,43 +113,43 @@ def test_what_is_not_proved_either_way_is_no_witness():
     assert not verify_witness(history, msgspec.structs.replace(either, type="G-nonadjacent-item"))
 
 
-def test_an_order_that_an_earlier_step_leaves_is_used():
-    history = at_once(
+def test_refutation_uses_an_order_from_an_earlier_line():
+    history = concurrent_history(
         [["append", "a", 1], ["r", "b", []], ["append", "k", 1]],
         [["append", "c", 2], ["append", "k", 2], ["r", "a", []]],
         [["r", "c", []], ["append", "k", 3], ["append", "b", 3]],
     )
-    verdict = judge(read_txns(history), "snapshot-isolation")
+    verdict = check_list_txns(read_list_txns(history), "snapshot-isolation")
     (either,) = [anomaly for anomaly in verdict.anomalies if "lines" in anomaly.witness]
-    assert verdict.valid is False and verify_witness(history, either) and difference(history) is None
+    assert verdict.valid is False and verify_witness(history, either) and diff_paths(history) is None
     assert [len(either.witness["lines"]), either.message.count("for otherwise")] == [3, 1]
     lines = either.witness["lines"][1:]
     assert not verify_witness(history, msgspec.structs.replace(either, witness={**either.witness, "lines": lines}))
 
 
-def test_an_order_that_only_one_way_is_left_for_is_found():
-    history = at_once(
+def test_only_possible_order_is_found():
+    history = concurrent_history(
         [["r", "j", []], ["append", "i", 1]],
         [["r", "i", []], ["append", "j", 1], ["append", "k", 1]],
         [["r", "j", [1]], ["append", "k", 2]],
     )
-    verdict = judge(read_txns(history), "snapshot-isolation")
+    verdict = check_list_txns(read_list_txns(history), "snapshot-isolation")
     assert (verdict.valid, verdict.counts) == (True, {"G2-item": 1})
 
 
-def test_what_reads_from_a_transaction_starts_after_it_committed():
-    history = at_once(  # T2 first: T1 misses i of T3, from whom T4 reads m, and T4 misses j of T2; T1 first: T2 misses l of T1
+def test_reader_starts_after_its_writer_commits():
+    history = concurrent_history(  # T2 first: T1 misses i of T3, from whom T4 reads m, and T4 misses j of T2; T1 first: T2 misses l of T1
         [["append", "k", 1], ["append", "l", 1], ["r", "i", []]],
         [["append", "k", 2], ["append", "j", 2], ["r", "l", []]],
         [["append", "i", 3], ["append", "m", 3]],
         [["r", "m", [3]], ["r", "j", []]],
     )
-    verdict = judge(read_txns(history), "snapshot-isolation")
+    verdict = check_list_txns(read_list_txns(history), "snapshot-isolation")
     assert verdict.valid is False and verdict.counts == {"not-snapshot-isolated": 1, "G2-item": 1}
     assert all(verify_witness(history, anomaly) for anomaly in verdict.anomalies)
 
 
-def late():
+def lagging_history():
     """Build a history in which both orders of the appends to k violate real time, but plain snapshot isolation holds."""
     values = {
         1: [["append", "k", 1], ["append", "l", 1]],
@@ -161,16 +161,16 @@ def late():
     return History([Op(i, i, process, type_, "txn", values[process]) for i, (process, type_) in enumerate(order)])
 
 
-def test_all_that_had_completed_come_before_who_is_invoked_not_only_the_last():
-    history = late()
-    verdict = judge(read_txns(history), "strong-snapshot-isolation")
+def test_invocation_follows_all_earlier_completions():
+    history = lagging_history()
+    verdict = check_list_txns(read_list_txns(history), "strong-snapshot-isolation")
     (either,) = [anomaly for anomaly in verdict.anomalies if "lines" in anomaly.witness]
     assert verdict.valid is False and verify_witness(history, either) and "strong-snapshot-isolation" in either.rules_out
-    assert judge(read_txns(history), "snapshot-isolation").valid is True
+    assert check_list_txns(read_list_txns(history), "snapshot-isolation").valid is True
 
 
-def test_where_only_a_weaker_model_is_kept_the_stronger_are_open(monkeypatch):
-    class Hesitant(unordered.Events):
+def test_stronger_model_is_unknown_if_only_a_weaker_one_is_confirmed(monkeypatch):
+    class Hesitant(unordered.EventGraph):
         def __init__(self, txns, members, following, order):
             super().__init__(txns, members, following, order)
             self.hesitates = bool(order)
@@ -178,9 +178,9 @@ def test_where_only_a_weaker_model_is_kept_the_stronger_are_open(monkeypatch):
         def can_order(self, ties):
             return not self.hesitates and super().can_order(ties)
 
-    monkeypatch.setattr(unordered, "Events", Hesitant)
-    assert judge(read_txns(late()), "snapshot-isolation").valid is True
-    assert judge(read_txns(late()), "strong-session-snapshot-isolation").valid == "unknown"
+    monkeypatch.setattr(unordered, "EventGraph", Hesitant)
+    assert check_list_txns(read_list_txns(lagging_history()), "snapshot-isolation").valid is True
+    assert check_list_txns(read_list_txns(lagging_history()), "strong-session-snapshot-isolation").valid == "unknown"
 
 
 def is_used(lines, place):
@@ -190,12 +190,12 @@ def is_used(lines, place):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_what_is_said_to_hold_some_order_keeps_and_what_is_said_to_be_broken_none(seed):
+def test_verdict_agrees_with_trying_all_orders(seed):
     asked, holding_count, undecided_count, either = 0, 0, 0, 0
     for i in range(400):
         rng = random.Random(seed * 10**6 + i)
         history = write_skew(rng) if i % 4 else random_history(rng)
-        verdict = judge(read_txns(history), STRICT)
+        verdict = check_list_txns(read_list_txns(history), STRICT)
         true = None if not any(type_.startswith("G2") for type_ in verdict.counts) else true_models(history)
         if true is None:
             continue
@@ -212,7 +212,7 @@ def test_what_is_said_to_hold_some_order_keeps_and_what_is_said_to_be_broken_non
                 either += 1
                 assert verify_witness(history, anomaly), (seed, i)
                 assert all(is_used(anomaly.witness["lines"], place) for place in range(len(anomaly.witness["lines"]) - 2)), (seed, i)
-        assert difference(history, verdict) is None, (seed, i)
+        assert diff_paths(history, verdict) is None, (seed, i)
     assert asked > 40 and holding_count > 100 and either > 3 and undecided_count < holding_count / 10, (
         asked,
         holding_count,

@@ -6,10 +6,10 @@ import random
 import pytest
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from splitbrain.harness.report.explain import explain
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.report.explain import explain_anomaly
 from testkit.checkers import oracle_objects as oracle
 
 
@@ -23,7 +23,7 @@ def history(*rows):
     return History(ops)
 
 
-def told(model, *rows, **settings):
+def check_lock(model, *rows, **settings):
     recorded = history(*rows)
     verdict = Linearizable(model, **settings).check(recorded, CheckContext(expected="linearizable"))
     [anomaly] = verdict.anomalies
@@ -34,7 +34,7 @@ def told(model, *rows, **settings):
 QUIET = [(t / 10, t / 10 + 0.05, 5, "acquire", False) for t in range(13, 23)]  # the lock works for a while
 
 
-def test_the_two_acquires_of_a_lease_are_told_and_what_came_of_them():
+def test_lease_message_names_both_acquires_and_their_releases():
     holds = [(1.2 + t / 10, 1.24 + t / 10, 3, "holds", True) for t in range(10)]
     last = [
         (2.4, 2.45, 5, "acquire", True),
@@ -42,65 +42,65 @@ def test_the_two_acquires_of_a_lease_are_told_and_what_came_of_them():
         (2.6, 2.65, 3, "release", None),
         (2.7, 2.75, 5, "release", None),
     ]
-    anomaly, recorded = told("lease", (1.0, 1.1, 3, "acquire", True), *holds, *QUIET, *last)
+    anomaly, recorded = check_lock("lease", (1.0, 1.1, 3, "acquire", True), *holds, *QUIET, *last)
     assert anomaly.message == (
         "process 3 acquired lock k at 1.100 s (#0) and still held it when process 5 acquired it at 2.450 s (#42): "
         "it was told that it held it at 2.550 s (#44)."
     )
     assert {0, 1, 42, 43, 44, 45, 46, 47, 48, 49} <= {*anomaly.ops}  # both acquires, and the releases
-    text = explain(anomaly, recorded)
+    text = explain_anomaly(anomaly, recorded)
     assert "acquire k: true" in text and text.count("acquire") >= 4
 
 
-def test_two_who_acquire_a_lease_at_once_are_told_by_what_both_were_told_later():
+def test_concurrent_lease_acquires_are_explained_by_later_uses():
     rows = [(1.0, 1.2, 3, "acquire", True), (1.1, 1.3, 5, "acquire", True), (1.4, 1.45, 5, "holds", True), (1.5, 1.55, 3, "use", 7)]
-    assert told("lease", *rows)[0].message == (
+    assert check_lock("lease", *rows)[0].message == (
         "process 3 acquired lock k at 1.200 s (#0), and process 5 at 1.300 s (#1); then both held it at once: "
         "the one used what it protects at 1.550 s (#6), the other at 1.450 s (#4)."
     )
 
 
-def test_a_holder_that_stood_still_and_the_next_one_are_told_by_their_acquires():
+def test_paused_holder_and_its_successor_are_named_by_their_acquires():
     rows = [(1.0, 1.1, 3, "acquire", True), (1.2, 3.0, 3, "use", 10), (2.0, 2.1, 5, "acquire", True), (2.2, 2.3, 5, "use", 10)]
-    assert told("lease", *rows)[0].message == (
+    assert check_lock("lease", *rows)[0].message == (
         "process 3 acquired lock k at 1.100 s (#0), and had not released it when process 5 got it at 2.100 s (#3); "
         "both raised the number that it protects to 10, at 2.300 s (#5) and 3.000 s (#2): one change is lost."
     )
 
 
-def test_a_mutex_is_told_with_its_releases():
+def test_mutex_message_names_the_releases():
     rows = [(1.0, 1.1, 3, "acquire", None), *QUIET, (2.4, 2.45, 5, "acquire", None), (2.6, 2.7, 3, "release", None)]
-    anomaly, _ = told("mutex", *rows)
+    anomaly, _ = check_lock("mutex", *rows)
     assert anomaly.message == (
         "process 3 acquired lock k at 1.100 s (#0) and still held it when process 5 acquired it at 2.450 s (#22); "
         "process 3 released it at 2.700 s (#24)."
     )
-    assert told("mutex", *rows[:-1])[0].message.endswith("process 3 had not released it.")
-    assert "still held it when process 5" in told("mutex", *rows, holder="anyone")[0].message
+    assert check_lock("mutex", *rows[:-1])[0].message.endswith("process 3 had not released it.")
+    assert "still held it when process 5" in check_lock("mutex", *rows, holder="anyone")[0].message
     again = [(1.0, 1.1, 3, "acquire", None), (1.2, 1.3, 3, "acquire", None)]
-    assert told("mutex", *again)[0].message.endswith("and again at 1.300 s (#2) without having released it; a mutex is not re-entrant.")
+    assert check_lock("mutex", *again)[0].message.endswith("and again at 1.300 s (#2) without having released it; a mutex is not re-entrant.")
 
 
-def test_tokens_numbers_and_permits_have_sentences_too():
+def test_messages_for_fencing_tokens_lost_updates_and_permits():
     fenced = [(1.0, 1.1, 3, "acquire", 7), (1.2, 1.3, 3, "release", None), (1.4, 1.5, 5, "acquire", 7)]
-    assert told("fenced-mutex", *fenced)[0].message == (
+    assert check_lock("fenced-mutex", *fenced)[0].message == (
         "process 3 acquired lock k with token 7 at 1.100 s (#0), and process 5 with token 7 at 1.500 s (#4): no two may have the same."
     )
     fenced[2] = (*fenced[2][:4], 6)
-    assert told("fenced-mutex", *fenced)[0].message.endswith("and process 5 with token 6 at 1.500 s (#4): a later one must be greater.")
+    assert check_lock("fenced-mutex", *fenced)[0].message.endswith("and process 5 with token 6 at 1.500 s (#4): a later one must be greater.")
     used = [(1.0, 1.1, 3, "acquire", True), (1.2, 1.3, 3, "use", 4), (1.4, 1.5, 3, "use", 4)]
     assert (
         "gave process 3 number 4 at 1.300 s (#2), and process 3 the same number at 1.500 s (#4): a change is lost"
-        in told("lease", *used)[0].message
+        in check_lock("lease", *used)[0].message
     )
     permits = [(1.0 + n, 1.1 + n, n, "acquire", None) for n in range(3)]
-    assert told("semaphore", *permits, permits=2)[0].message == (
+    assert check_lock("semaphore", *permits, permits=2)[0].message == (
         "semaphore k has 2 permits, and 3 were out at once: acquired by process 0 at 1.100 s (#0), process 1 at 2.100 s (#2), "
         "process 2 at 3.100 s (#4)."
     )
     late = [(1.0, 1.1, 3, "acquire", True), (1.2, 1.3, 3, "release", None), (1.4, 1.5, 3, "holds", True)]
-    assert "released it at 1.300 s (#2), and was told that it held it at 1.500 s (#4) all the same" in told("lease", *late)[0].message
-    assert told("lease", *late[2:])[0].message == "process 3 was told that it held lock k at 1.500 s (#0), and had never acquired it."
+    assert "released it at 1.300 s (#2), and was told that it held it at 1.500 s (#4) all the same" in check_lock("lease", *late)[0].message
+    assert check_lock("lease", *late[2:])[0].message == "process 3 was told that it held lock k at 1.500 s (#0), and had never acquired it."
 
 
 # minimum share that gets a lock message
@@ -109,7 +109,7 @@ LOCKS = {"mutex": 0.95, "anyones-mutex": 0.75, "fenced-mutex": 0.95, "lease": 0.
 
 @pytest.mark.parametrize("name", LOCKS)
 def test_the_named_operations_alone_have_no_order(name):
-    thing, model, settings = oracle.THINGS[name]
+    thing, model, settings = oracle.ORACLE_OBJECTS[name]
     plain = invalid = 0
     for seed in range(600):
         recorded = oracle.random_history(random.Random(f"lock {name} {seed}"), name)

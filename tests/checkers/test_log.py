@@ -5,12 +5,12 @@ import json
 import pytest
 
 from splitbrain.checkers.log import Log, verify_witness
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
-ASK = '[["poll"]]'
+POLL_REQUEST = '[["poll"]]'
 
 
 def history(*lines):
@@ -34,7 +34,7 @@ def send(process, *values, key="a", outcome="ok"):
 
 def poll(process, *values, key="a", outcome="ok", ext="null"):
     shown = {key: [[offset, value] for value, offset in values]} if values else {}
-    return [f"{process} invoke poll {ASK}", f"{process} {outcome} poll {compact([['poll', shown]])} {ext}"]
+    return [f"{process} invoke poll {POLL_REQUEST}", f"{process} {outcome} poll {compact([['poll', shown]])} {ext}"]
 
 
 def assign(process, keys='["a"]', f="assign", ext="null"):
@@ -48,12 +48,12 @@ def judge(lines, expected="strict-serializable", **options):
     return verdict
 
 
-def three():
+def three_sends():
     return [*send(0, (1, 0)), *send(0, (2, 3)), *send(0, (3, 4))]  # gaps are legal: markers of transactions
 
 
 def test_a_log_that_is_polled_in_order_is_valid():
-    verdict = judge([*three(), *poll(1, (1, 0), (2, 3)), *poll(1, (3, 4))])
+    verdict = judge([*three_sends(), *poll(1, (1, 0), (2, 3)), *poll(1, (3, 4))])
     assert (verdict.valid, verdict.counts) == (True, {})
     facts = {name: verdict.facts[name] for name in ("ops", "keys", "values", "acknowledged", "unseen", "consumed")}
     assert facts == {"ops": 5, "keys": 1, "values": 3, "acknowledged": 3, "unseen": 0, "consumed": {"1": 3}}
@@ -85,8 +85,8 @@ def test_a_log_that_is_polled_in_order_is_valid():
      "a: 1 was sent (#0, acknowledged at #1) and no ok op ever polled it, though poll #8 of process 1, whose consumer was before it, "
      "began later and returned nothing"),
 ])  # fmt: skip
-def test_a_rule_that_is_broken_is_told(lines, type_, message):
-    verdict = judge([*three(), *lines])
+def test_each_rule_violation_is_reported(lines, type_, message):
+    verdict = judge([*three_sends(), *lines])
     assert verdict.valid is False
     assert message in [anomaly.message for anomaly in verdict.anomalies if anomaly.type == type_]
 
@@ -126,23 +126,23 @@ def test_sends_of_transactions_may_interleave():
     assert "strict-serializable allows what was found" in verdict.reason
 
 
-def test_a_consumer_that_is_given_keys_moves():
-    back = [*three(), *assign(1, f="subscribe"), *poll(1, (1, 0), (2, 3), (3, 4)), *poll(1, (2, 3))]
+def test_reassignment_may_move_a_consumer():
+    back = [*three_sends(), *assign(1, f="subscribe"), *poll(1, (1, 0), (2, 3), (3, 4)), *poll(1, (2, 3))]
     assert (judge(back).valid, judge(back).counts) == (True, {"nonmonotonic-poll": 1})
-    again = [*three(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1, ext='{"seek_to_beginning":true}'), *poll(1, (1, 0))]
+    again = [*three_sends(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1, ext='{"seek_to_beginning":true}'), *poll(1, (1, 0))]
     assert judge(again).counts == {}
-    kept = [*three(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1), *poll(1, (1, 0))]
+    kept = [*three_sends(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1), *poll(1, (1, 0))]
     assert judge(kept).counts == {"nonmonotonic-poll": 1}
-    dropped = [*three(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1, '["b"]'), *assign(1), *poll(1, (1, 0))]
+    dropped = [*three_sends(), *assign(1), *poll(1, (1, 0), (2, 3), (3, 4)), *assign(1, '["b"]'), *assign(1), *poll(1, (1, 0))]
     assert judge(dropped).counts == {}
-    moved = [*three(), *poll(1, (1, 0), (3, 4), ext='{"rebalanced":["a"]}'), *poll(2, (2, 3))]
+    moved = [*three_sends(), *poll(1, (1, 0), (3, 4), ext='{"rebalanced":["a"]}'), *poll(2, (2, 3))]
     assert judge(moved).counts == {}
-    crashed = [*three(), *poll(1, (1, 0), (2, 3), (3, 4)), "1 invoke crash", "1 ok crash", *poll(1, (1, 0))]
+    crashed = [*three_sends(), *poll(1, (1, 0), (2, 3), (3, 4)), "1 invoke crash", "1 ok crash", *poll(1, (1, 0))]
     assert judge(crashed).counts == {}
 
 
-def test_polls_of_failed_transactions_count_for_the_log_and_a_crashed_send_that_was_polled_has_committed():
-    shown = [*three(), *poll(1, (1, 0), (2, 3), outcome="fail"), *poll(1, (1, 0), (2, 3), (3, 4))]
+def test_failed_polls_count_and_polled_crashed_sends_are_committed():
+    shown = [*three_sends(), *poll(1, (1, 0), (2, 3), outcome="fail"), *poll(1, (1, 0), (2, 3), (3, 4))]
     assert judge(shown).valid is True
     both = '4 invoke send [["send","a",6],["send","a",7]]'
     crashed = [both, '4 info send [["send","a",[5,6]],["send","a",[6,7]]]', *send(0, (8, 7)), *poll(1, (6, 5)), *poll(2, (8, 7))]
@@ -151,39 +151,39 @@ def test_polls_of_failed_transactions_count_for_the_log_and_a_crashed_send_that_
     assert "committed, since another of its values was polled" in verdict.anomalies[0].message
 
 
-def test_keys_of_maps_are_strings_and_numbers_are_their_names():
+def test_integer_key_equals_its_string_form():
     lines = ['0 invoke send [["send",1,5]]', '0 ok send [["send",1,[0,5]]]', *poll(1, (5, 0), key="1")]
     assert judge(lines).valid is True
 
 
-def test_what_nobody_polled_is_unknown_until_something_shows_that_it_is_not_there():
-    open_ = judge([*three(), *poll(1, (1, 0))])
+def test_unpolled_value_is_unknown_until_shown_missing():
+    open_ = judge([*three_sends(), *poll(1, (1, 0))])
     assert (open_.valid, open_.facts["unseen"]) == ("unknown", 2)
     assert open_.reason == "2 acknowledged values were never polled (first 2 of a, #2), and no poll went past them"
-    assert judge([*three(), *poll(1, (1, 0))], final=True).counts == {"unseen": 2}
-    assert judge(three()).valid == "unknown"
-    early = [*assign(1, ext='{"seek_to_beginning":true}'), *poll(1), *three(), *poll(2, (1, 0))]
+    assert judge([*three_sends(), *poll(1, (1, 0))], final=True).counts == {"unseen": 2}
+    assert judge(three_sends()).valid == "unknown"
+    early = [*assign(1, ext='{"seek_to_beginning":true}'), *poll(1), *three_sends(), *poll(2, (1, 0))]
     assert judge(early).valid == "unknown"  # the empty poll came before the sends
-    subscribed = [*three(), *poll(2, (1, 0)), *assign(1, f="subscribe", ext='{"seek_to_beginning":true}'), *poll(1)]
+    subscribed = [*three_sends(), *poll(2, (1, 0)), *assign(1, f="subscribe", ext='{"seek_to_beginning":true}'), *poll(1)]
     assert judge(subscribed).valid == "unknown"  # perhaps it was given no key
-    behind = [*three(), *assign(1), *poll(1, (1, 0)), *poll(1)]
+    behind = [*three_sends(), *assign(1), *poll(1, (1, 0)), *poll(1)]
     assert judge(behind).counts == {"unseen": 2}
 
 
 def test_a_value_that_is_sent_twice_has_no_known_writer():
-    verdict = judge([*three(), *send(5, (1, 9)), *poll(1, (1, 0), (2, 3), (3, 4), (1, 9))])
+    verdict = judge([*three_sends(), *send(5, (1, 9)), *poll(1, (1, 0), (2, 3), (3, 4), (1, 9))])
     assert (verdict.valid, verdict.reason) == ("unknown", "1 is sent to a twice (#0 and #6): a poll of it does not show which one it saw")
 
 
-def test_a_value_that_stands_twice_has_no_certain_place():
+def test_value_at_two_offsets_has_no_certain_position():
     hidden = [*send(0, (5, None)), *send(0, (6, 4)), *poll(1, (6, 4), (5, 6)), *poll(2, (5, 9), outcome="fail")]
     assert judge(hidden).counts == {"duplicate": 1}  # it is unknown whether 6 follows 5
-    perhaps = [*three(), *poll(2, (2, 3), (2, 20), outcome="fail"), *poll(1, (1, 0)), *assign(1), *poll(1, (3, 4))]
+    perhaps = [*three_sends(), *poll(2, (2, 3), (2, 20), outcome="fail"), *poll(1, (1, 0)), *assign(1), *poll(1, (3, 4))]
     assert "lost-write" not in judge(perhaps).counts  # a consumer may still reach its second offset
 
 
-def test_the_lag_of_polls_is_at_least_the_time_for_which_the_next_value_was_known():
-    facts = judge([*three(), *poll(1, (1, 0)), *poll(2, (1, 0), (2, 3), (3, 4))]).facts
+def test_lag_is_measured_from_when_the_next_value_was_known():
+    facts = judge([*three_sends(), *poll(1, (1, 0)), *poll(2, (1, 0), (2, 3), (3, 4))]).facts
     assert facts["worst_lag"] == {"ms": 3000.0, "key": "a", "op": 6, "process": 1}
     assert facts["lag_ms"]["0"] == 0.0
     assert facts["unseen_over_time"][-1] == [9000.0, 0]
@@ -196,16 +196,16 @@ def test_the_lag_of_polls_is_at_least_the_time_for_which_the_next_value_was_know
     (['0 invoke send [["w","a",1]]'], "op 0: .* is not a micro-op of a log"),
     (['0 invoke send [["send","a",1]]', '0 ok send [["send","a",[0,2]]]'], r"op 1: it sent '1' but completed '\[0, 2\]'"),
     (['0 invoke send [["send","a",1]]', '0 ok send [["send","a",["x",1]]]'], "op 1: the offset 'x' is not a whole number"),
-    ([f"0 invoke poll {ASK}", '0 ok poll [["poll",[1]]]'], r"op 1: a poll returned '\[1\]', not a map"),
-    ([f"0 invoke poll {ASK}", '0 ok poll [["poll",{"a":[1]}]]'], "op 1: a poll returned '1' for a, not"),
-    ([f"0 invoke poll {ASK}", "0 ok poll []"], "op 0: it requested 1 micro-ops but completed 0"),
+    ([f"0 invoke poll {POLL_REQUEST}", '0 ok poll [["poll",[1]]]'], r"op 1: a poll returned '\[1\]', not a map"),
+    ([f"0 invoke poll {POLL_REQUEST}", '0 ok poll [["poll",{"a":[1]}]]'], "op 1: a poll returned '1' for a, not"),
+    ([f"0 invoke poll {POLL_REQUEST}", "0 ok poll []"], "op 0: it requested 1 micro-ops but completed 0"),
 ])  # fmt: skip
-def test_what_is_out_of_shape_is_refused(lines, error):
+def test_malformed_ops_are_rejected(lines, error):
     with pytest.raises(HistoryError, match=error):
         judge(lines)
 
 
-def test_an_option_that_is_none_is_refused():
+def test_invalid_final_option_is_rejected():
     with pytest.raises(UsageError, match="-o final=true"):
         Log(final="yes")
 
@@ -221,7 +221,7 @@ def large(values=3000, keys=5):
         if n % 100 == 99:
             for process in (8, 9):
                 shown = {key: log[-20:] for key, log in logs.items()}
-                lines += [f"{process} invoke poll {ASK}", f"{process} ok poll {compact([['poll', shown]])}"]
+                lines += [f"{process} invoke poll {POLL_REQUEST}", f"{process} ok poll {compact([['poll', shown]])}"]
     return history(*lines)
 
 
@@ -236,7 +236,7 @@ def test_a_large_log_is_valid_and_each_planted_fault_is_named():
     assert judge(doubled).counts == {"duplicate": 1}
 
 
-def test_what_another_one_sent_too_is_no_precommitted_read():
+def test_value_also_sent_by_another_op_is_not_a_precommitted_read():
     mixed = [
         '1 invoke txn [["poll"],["send","a",1]]',
         '1 ok txn [["poll",{"a":[[0,1]]}],["send","a",[%d,1]]]',
@@ -253,21 +253,21 @@ def test_what_another_one_sent_too_is_no_precommitted_read():
     assert "precommitted-read" in judge([*send(0, (1, 5)), *twice]).counts  # by the first of its own two sends
 
 
-def test_of_a_value_sent_twice_an_entry_without_offset_has_no_place():
+def test_repeated_value_without_offset_has_no_position():
     sends = ['0 invoke send [["send","a",1]]', '0 ok send [["send","a",1]]'] * 2
     verdict = judge([*sends, *send(1, (2, 1)), *poll(2, (1, 0), (2, 1))])
     assert (verdict.valid, verdict.counts) == ("unknown", {})
 
 
-def test_a_value_that_was_sent_twice_says_of_no_other_that_it_is_lost():
+def test_repeated_value_does_not_show_that_others_are_lost():
     sends = ['0 invoke send [["send","a",2]]', '0 ok send [["send","a",2]]', *send(1, (7, 3)), *send(1, (2, 4))]
-    verdict = judge([*sends, "2 invoke poll " + ASK, '2 ok poll [["poll",{"a":[[null,2]]}]]'])
+    verdict = judge([*sends, "2 invoke poll " + POLL_REQUEST, '2 ok poll [["poll",{"a":[[null,2]]}]]'])
     assert (verdict.valid, verdict.counts) == ("unknown", {})
 
 
 def test_a_poll_that_failed_may_have_moved_the_consumer():
-    blind = [f"1 invoke poll {ASK}", f"1 fail poll {ASK}"]
-    start = [*assign(1, ext='{"seek_to_beginning":true}'), *three(), *poll(1, (1, 0))]
+    blind = [f"1 invoke poll {POLL_REQUEST}", f"1 fail poll {POLL_REQUEST}"]
+    start = [*assign(1, ext='{"seek_to_beginning":true}'), *three_sends(), *poll(1, (1, 0))]
     assert judge([*start, *poll(1, (3, 4)), *poll(2, (2, 3))]).counts == {"poll-skip": 1}
     assert judge([*start, *blind, *poll(1, (3, 4)), *poll(2, (2, 3))]).counts == {}
     gone = [*start, *poll(2, (2, 3)), *poll(1, (2, 3), (3, 4), outcome="fail")]
@@ -277,9 +277,9 @@ def test_a_poll_that_failed_may_have_moved_the_consumer():
     assert judge([*start, *poll(2, (2, 3)), *poll(1)]).counts == {"unseen": 1}
 
 
-def test_what_a_poll_that_failed_gave_or_may_have_given_is_not_lost():
-    start = [*assign(1, ext='{"seek_to_beginning":true}'), *three(), *poll(1, (1, 0))]
-    blind = [f"1 invoke poll {ASK}", f"1 fail poll {ASK}"]
+def test_values_that_a_failed_poll_may_have_returned_are_not_lost():
+    start = [*assign(1, ext='{"seek_to_beginning":true}'), *three_sends(), *poll(1, (1, 0))]
+    blind = [f"1 invoke poll {POLL_REQUEST}", f"1 fail poll {POLL_REQUEST}"]
     assert judge([*start, *poll(1, (2, 3), outcome="fail"), *poll(1, (3, 4))]).valid is True
     assert judge([*start, *blind, *poll(1, (3, 4))]).valid == "unknown"
     twice = [*start, *blind, *poll(1, (2, 3)), *send(0, (9, 5)), *send(0, (8, 6)), *blind, *poll(1, (8, 6))]

@@ -2,12 +2,12 @@
 
 import pytest
 
-from splitbrain.checkers.log_file_pattern import LogFilePattern, matches, verify_witness
+from splitbrain.checkers.log_file_pattern import LogFilePattern, find_matching_lines, verify_witness
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.store.logs import RunLogs
 
 LOGS = {
@@ -16,12 +16,12 @@ LOGS = {
 }
 
 
-def judge(logs, **options):
+def check_logs(logs, **options):
     return LogFilePattern(**options).check(History([]), CheckContext(logs=logs, is_run=True))
 
 
-def test_each_line_that_matches_is_a_finding_with_its_place():
-    verdict = judge(LOGS, file="db.*")
+def test_each_matching_line_is_reported_with_its_location():
+    verdict = check_logs(LOGS, file="db.*")
     assert (verdict.valid, verdict.counts) == (False, {"log-pattern": 2})
     assert [anomaly.message for anomaly in verdict.anomalies] == [
         "n1, db.log, line 2: panic: nil pointer",
@@ -29,14 +29,14 @@ def test_each_line_that_matches_is_a_finding_with_its_place():
     ]
     assert verdict.facts == {"files": 2, "lines": 4}
     assert all(verify_witness(History([]), anomaly) for anomaly in verdict.anomalies)
-    assert judge(LOGS).counts == {"log-pattern": 3}
-    assert judge(LOGS, pattern="well$").counts == {"log-pattern": 1}
+    assert check_logs(LOGS).counts == {"log-pattern": 3}
+    assert check_logs(LOGS, pattern="well$").counts == {"log-pattern": 1}
 
 
-def test_a_file_that_is_not_there_has_no_match_and_no_log_at_all_is_unknown():
-    assert judge(LOGS, file="gc.log", pattern="never").valid is True
-    assert judge(LOGS, file="x.log").reason == "there are no logs of nodes whose name is x.log"
-    assert judge({}).reason == "there are no logs of nodes"
+def test_no_match_is_valid_and_no_log_is_unknown():
+    assert check_logs(LOGS, file="gc.log", pattern="never").valid is True
+    assert check_logs(LOGS, file="x.log").reason == "there are no logs of nodes whose name is x.log"
+    assert check_logs({}).reason == "there are no logs of nodes"
     with pytest.raises(UsageError, match="is not a regular expression"):
         LogFilePattern(pattern="(")
 
@@ -45,25 +45,25 @@ def test_a_file_that_is_not_there_has_no_match_and_no_log_at_all_is_unknown():
     "panic: x", "thread 'main' panicked at src/x.rs", "assertion failed: `(left == right)`", "SIGSEGV: segmentation violation",
     "fatal error: concurrent map writes", "==1==ERROR: AddressSanitizer: heap-use-after-free",
 ])  # fmt: skip
-def test_without_a_pattern_what_is_usual_is_found(line):
-    assert list(matches(["fine", line], LogFilePattern().pattern)) == [(2, line)]
+def test_default_pattern_finds_common_crashes(line):
+    assert list(find_matching_lines(["fine", line], LogFilePattern().pattern)) == [(2, line)]
 
 
-def test_no_harmless_words_are_found():
-    assert list(matches(["no panic", "assert_ok=1", "the assertion of a lease"], LogFilePattern().pattern)) == []
+def test_default_pattern_ignores_harmless_lines():
+    assert list(find_matching_lines(["no panic", "assert_ok=1", "the assertion of a lease"], LogFilePattern().pattern)) == []
 
 
-def test_a_runs_logs_are_read_when_they_are_taken(tmp_path):
+def test_run_logs_are_read_on_demand(tmp_path):
     (tmp_path / "n1" / "old").mkdir(parents=True)
     (tmp_path / "n1" / "db.log").write_bytes(b"one\npanic: \xff two\n")
     (tmp_path / "n1" / "old" / "db.log").write_text("three\n")
     logs = RunLogs(tmp_path)
     assert {node: dict(files) for node, files in logs.items()} == {"n1": {"db.log": ["one", "panic: \ufffd two"], "old/db.log": ["three"]}}
-    assert judge(logs).counts == {"log-pattern": 1}
+    assert check_logs(logs).counts == {"log-pattern": 1}
     assert len(RunLogs(tmp_path / "none")) == 0
 
 
-def test_stats_tell_ops_by_phase_and_the_fraction_that_succeeded():
+def test_stats_count_ops_by_phase_and_success_fraction():
     ops = []
     for n, (time, outcome) in enumerate([(5, "ok"), (15, "fail"), (15, "info"), (25, "ok")]):
         ops += [Op(2 * n, time, n, "invoke", "read"), Op(2 * n + 1, time, n, outcome, "read")]

@@ -9,18 +9,18 @@ import pytest
 
 from splitbrain.checkers.coverage import Coverage
 from splitbrain.checkers.exceptions import Exceptions
-from splitbrain.checkers.list_append.ends import appends_at_end
+from splitbrain.checkers.list_append.final_state import count_lost_appends
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.checkers.stats import Stats
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.checker_spec import Require
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import pieces
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.protocols.checker_spec import Require
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays import pieces
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.run_lines import read_run_lines
-from splitbrain.harness.op import Op
+from splitbrain.harness.history.arrays.run_lines import read_run_lines
+from splitbrain.harness.core.op import Op
 
 NODES = ["n1", "n2", "n3"]
 OUTCOMES = ["ok"] * 6 + ["fail", "info"]
@@ -28,8 +28,8 @@ OUTCOMES = ["ok"] * 6 + ["fail", "info"]
 
 @pytest.fixture(autouse=True)
 def every_run_is_long(monkeypatch):
-    monkeypatch.setattr(jsonl, "LONG_RUN", 0)
-    monkeypatch.setattr(pieces, "LEAST_PIECE", 1500)
+    monkeypatch.setattr(jsonl, "MIN_LONG_RUN_BYTES", 0)
+    monkeypatch.setattr(pieces, "MIN_PIECE_BYTES", 1500)
 
 
 def as_long(ops, workload):
@@ -83,7 +83,7 @@ def set_run(dice):
     return random_run(dice, load, [("read", None)] * dice.randrange(5), answer)
 
 
-def test_sets_are_judged_alike():
+def test_sets_get_the_same_verdict_from_arrays():
     dice, seen = random.Random(5), Counter()
     for _ in range(1200):
         ops, context = set_run(dice)
@@ -98,7 +98,7 @@ def test_sets_are_judged_alike():
     assert all(seen[each] > 5 for each in (True, "lost-write", "stale-read", "phantom-element", "duplicate-element")), seen
 
 
-def test_lost_appends_and_contended_keys_are_counted_alike():
+def test_lost_appends_and_contended_keys_are_the_same_from_arrays():
     dice, lists, lost = random.Random(6), {}, 0
 
     def answer(f, txn, outcome):
@@ -112,7 +112,7 @@ def test_lost_appends_and_contended_keys_are_counted_alike():
         load = [("txn", [["append", dice.randrange(6), number], ["r", dice.randrange(6), None]]) for number in range(20)]
         ops, context = random_run(dice, load, [("txn", [["r", 0, None], ["r", 4, None]])] * 4, answer)
         long = as_long(ops, "list-append")
-        for judge in (Stats().check, Coverage().check, Exceptions().check, appends_at_end):
+        for judge in (Stats().check, Coverage().check, Exceptions().check, count_lost_appends):
             found = judge(long, context)
             assert found == judge(History(ops), context)
         assert long.ops.all is None
@@ -120,7 +120,7 @@ def test_lost_appends_and_contended_keys_are_counted_alike():
     assert lost > 20
 
 
-def test_ops_are_paired_alike():
+def test_outline_pairs_ops_as_the_history_does():
     dice = random.Random(7)
     for _ in range(500):
         history = History([Op(at, 0, dice.choice([0, 1, 1 << 16, "nemesis"]), dice.choice(["invoke", "ok"]), "f") for at in range(4)])
@@ -133,7 +133,7 @@ def test_ops_are_paired_alike():
             assert list(zip(*history.outline.calls(), strict=True)) == pairs
 
 
-def test_a_damaged_line_is_left_to_the_general_reader_or_read_as_it_reads_it():
+def test_damaged_line_is_rejected_or_read_as_by_the_general_reader():
     line = msgspec.json.encode(Op(0, 12, 3, "info", "add", 45, {"a": [1]}, "n1", [None])) + b"\n"
     assert read_run_lines(line, 0).value.tolist() == [45]
     for at in range(len(line)):

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
 MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"
@@ -30,34 +30,34 @@ def rows():
     return [line.split("\t") for line in MANIFEST.read_text().splitlines()[1:]]
 
 
-def judged(path, **question):
-    results = judge_path(CORPORA / path, Question(**question))
+def check_corpus_file(path, **question):
+    results = check_path(CORPORA / path, CheckRequest(**question))
     assert results.valid is not None, (path, results.error)
     return results
 
 
-def as_expected(path, format, expected):
+def compare_with_manifest(path, format, expected):
     """Return (the actual result, the expected one)."""
     if expected.startswith("strongest weak level"):
-        kept = [level for level in LEVELS if judged(path, consistency=level).valid is True]
+        kept = [level for level in LEVELS if check_corpus_file(path, consistency=level).valid is True]
         strongest = kept[-1] if kept else "none"
         return (strongest, kept), (expected.split(": ")[1], list(LEVELS[: len(kept)]))
     if path in NOTHING_SEEN:
-        return judged(path).valid, "unknown"
+        return check_corpus_file(path).valid, "unknown"
     if expected in BROKEN:
-        return judged(path, consistency=BROKEN[expected]).valid, False
+        return check_corpus_file(path, consistency=BROKEN[expected]).valid, False
     if "bank" in format:
-        return judged(path, options=BANKS[Path(path).name]).valid, not expected.startswith("INVALID")
+        return check_corpus_file(path, options=BANKS[Path(path).name]).valid, not expected.startswith("INVALID")
     # EDN set: the manifest's verdict is that of Jepsen's set, the last read alone; elle-cli's set-full verdict takes [0 i] literally,
     # though the reads hold plain i (unwrapped, nothing is lost: test_corpora.py).
     model = {"EDN set": "set", "EDN set-full": "set-full"}.get(format, "")
-    return judged(path, as_model=model).valid, not expected.lower().startswith(("not", "invalid"))
+    return check_corpus_file(path, as_model=model).valid, not expected.lower().startswith(("not", "invalid"))
 
 
-def test_every_row_of_the_manifest():
+def test_every_manifest_row_gets_its_expected_verdict():
     wrong, kinds = [], Counter()
     for path, format, _, expected, _ in rows():
-        found, wanted = as_expected(path, format, expected)
+        found, wanted = compare_with_manifest(path, format, expected)
         kinds[path.split("/")[0]] += 1
         if found != wanted:
             wrong.append((path, format, expected, found))
@@ -67,13 +67,13 @@ def test_every_row_of_the_manifest():
 
 def test_rw_register_json_reads_what_nobody_wrote():
     """Elle says valid; ours is right: the file's only read returns 3, and no transaction ever tried to write 3."""
-    results = judged("ligurio+elle-cli/histories/elle/rw-register.json")
+    results = check_corpus_file("ligurio+elle-cli/histories/elle/rw-register.json")
     assert results.valid is False and "garbage-read" in results.counts
 
 
 def test_cock_g2_is_snapshot_isolated_though_not_serializable():
     for model, valid in (("snapshot-isolation", True), ("serializable", False)):
-        assert judged("DBCobra+CobraLogs/ser-violation/cock-G2", consistency=model).valid is valid
+        assert check_corpus_file("DBCobra+CobraLogs/ser-violation/cock-G2", consistency=model).valid is valid
 
 
 def test_the_files_are_those_that_the_verdicts_were_recorded_for():

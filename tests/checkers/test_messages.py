@@ -2,11 +2,11 @@
 
 import pytest
 
-from splitbrain.checkers.messages import report
-from splitbrain.checkers.messages.checker import Messages, quantiles, spreading
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.messages import format_metrics
+from splitbrain.checkers.messages.checker import Messages, quantiles, propagation_delays
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 MS = 10**6
 
@@ -33,12 +33,12 @@ SPREAD = history(
     ("read", None, [1, 2, 3], "n1", 90, 91),
     ("add", 4, None, "n1", 92, 93),
 )
-CARRIED = [{"event": "messages", "servers": 24, "clients": 16, "nodes": 20, "lost": 2, "problems": [["n1", "no-message", 7]]}]
+TRAFFIC_EVENTS = [{"event": "messages", "servers": 24, "clients": 16, "nodes": 20, "lost": 2, "problems": [["n1", "no-message", 7]]}]
 
 
-def test_the_time_until_all_nodes_had_an_element():
+def test_propagation_delays_and_quantiles():
     done = [(call.invoke, call.completion) for call in SPREAD.calls() if call.outcome == "ok"]
-    assert spreading(done) == [50.0, 10.0]  # 3 is missing on n2 for ever: it is lost, not late
+    assert propagation_delays(done) == [50.0, 10.0]  # 3 is missing on n2 for ever: it is lost, not late
     assert quantiles([5, 1, 2, 3, 4]) == {"median": 3, "p95": 5, "p99": 5, "max": 5}
 
 
@@ -52,26 +52,26 @@ def test_the_time_until_all_nodes_had_an_element():
         ({"spread_ms.median": 49, "latency_ms.max": 9}, ["spread_ms.median", "latency_ms.max"]),
     ],
 )
-def test_limits_are_judged_and_other_figures_shown(limits, broken):
-    verdict = Messages(limits).check(SPREAD, CheckContext(events=CARRIED))
+def test_limits_are_checked_and_other_metrics_are_shown(limits, broken):
+    verdict = Messages(limits).check(SPREAD, CheckContext(events=TRAFFIC_EVENTS))
     assert [anomaly.kind for anomaly in verdict.anomalies] == broken and verdict.valid is (not broken)
-    lines = "\n".join(report(verdict.facts, True))
+    lines = "\n".join(format_metrics(verdict.facts, True))
     assert "88 % of 8 operations" in lines and "3.00 between nodes (24; 16 with clients; 2 lost)" in lines
     assert ("limit" in lines) == bool(limits)
 
 
-def test_a_limit_for_what_was_not_observed_is_unknown():
-    verdict = Messages({"spread_ms.max": 5}).check(history(("echo", "a", "a", "n1", 0, 1)), CheckContext(events=CARRIED))
+def test_limit_on_an_unobserved_metric_gives_unknown():
+    verdict = Messages({"spread_ms.max": 5}).check(history(("echo", "a", "a", "n1", 0, 1)), CheckContext(events=TRAFFIC_EVENTS))
     assert verdict.valid == "unknown" and "was not observed" in verdict.reason
 
 
-def test_what_a_node_wrote_is_told_with_how_often():
+def test_protocol_error_is_reported_with_its_count():
     bad_message = {"event": "bad-message", "node": "n1", "kind": "no-message", "says": "n1 wrote 'hello'"}
-    verdict = Messages().check(SPREAD, CheckContext(events=[bad_message, *CARRIED]))
+    verdict = Messages().check(SPREAD, CheckContext(events=[bad_message, *TRAFFIC_EVENTS]))
     assert verdict.valid is False and verdict.anomalies[0].message == "n1 wrote 'hello' (7 times in all)"
 
 
-def test_a_partition_of_nodes_that_never_speak_is_named():
-    silent = [{**CARRIED[0], "nodes": 0}]
+def test_partition_of_nodes_that_send_no_messages_is_noted():
+    silent = [{**TRAFFIC_EVENTS[0], "nodes": 0}]
     verdict = Messages().check(SPREAD, CheckContext(events=silent, faults={"partition": {"possible": True}}))
     assert verdict.valid is True and "no message" in verdict.reason

@@ -6,17 +6,17 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend
-from splitbrain.checkers.models import model_named, prohibited, ruled_out, strongest, table, weakest
+from splitbrain.checkers.models import model_named, prohibited, ruled_out, strongest, load_model_table, weakest
 from splitbrain.checkers.rw_register import RwRegister
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from tests.checkers.list_append_examples import serial
 
 ELLE = Path(__file__).resolve().parents[3] / "shared" / "reference" / "elle_models.tsv"
 
 
-def test_there_are_36_models_of_elle_and_one_of_ours_and_each_name_means_one():
-    assert len(table().implies) == 37
+def test_table_has_37_models_and_resolves_aliases():
+    assert len(load_model_table().implies) == 37
     assert model_named("PL-3") == model_named("serializable") == "serializable"
     assert model_named("PL-SS") == model_named("strong-serializable") == model_named("Strict-Serializable") == "strict-serializable"
     assert model_named("causal") == "causal-cerone" and model_named("causal", transactions=False) == "causal"
@@ -24,8 +24,8 @@ def test_there_are_36_models_of_elle_and_one_of_ours_and_each_name_means_one():
         model_named("acid")
 
 
-def test_implication_is_an_order():
-    implies = table().implies
+def test_implication_is_a_partial_order():
+    implies = load_model_table().implies
     for model, weaker in implies.items():
         for other in weaker:
             assert implies[other] <= weaker
@@ -33,7 +33,7 @@ def test_implication_is_an_order():
             assert prohibited(other) <= prohibited(model)
 
 
-def test_what_each_anomaly_rules_out_at_least():
+def test_weakest_models_ruled_out_by_each_anomaly():
     assert weakest(ruled_out(["G0"])) == ["read-uncommitted"]
     assert weakest(ruled_out(["G1a"])) == weakest(ruled_out(["garbage-read"])) == ["read-committed"]
     assert weakest(ruled_out(["G-single-item"])) == ["consistent-view", "repeatable-read"]
@@ -47,7 +47,7 @@ def test_what_each_anomaly_rules_out_at_least():
     assert ruled_out([]) == frozenset()
 
 
-def test_the_strongest_of_several():
+def test_strongest_drops_implied_models():
     assert strongest(["read-committed", "snapshot-isolation", "serializable", "strong-snapshot-isolation"]) == [
         "serializable",
         "strong-snapshot-isolation",
@@ -55,7 +55,7 @@ def test_the_strongest_of_several():
 
 
 def test_eleven_models_and_linearizable_prohibit_nothing():
-    nothing = sorted(model for model in table().implies if not prohibited(model))
+    nothing = sorted(model for model in load_model_table().implies if not prohibited(model))
     assert nothing == [
         "1SR", "PRAM", "causal", "eventual-consistency", "linearizable", "monotonic-reads", "monotonic-writes", "read-your-writes",
         "sequential", "session-serializable", "view-serializable", "writes-follow-reads",
@@ -63,9 +63,9 @@ def test_eleven_models_and_linearizable_prohibit_nothing():
 
 
 @pytest.mark.parametrize(("checker", "write", "read"), [(ListAppend, "append", [1]), (RwRegister, "w", 1)])
-def test_what_holds_shows_whatever_it_implies_and_a_broken_model_leaves_those_open(checker, write, read):
+def test_implied_model_holds_only_if_a_stronger_one_does(checker, write, read):
     wrote, read_it, missed = (0, [[write, "x", 1]]), (1, [["r", "x", read]]), (1, [["r", "x", None]])
-    for name in table().implies:
+    for name in load_model_table().implies:
         assert checker(name).check(serial(wrote, read_it), CheckContext()).valid is True, name
     late = serial(wrote, missed)
     assert checker("view-serializable").check(late, CheckContext()).valid is True
@@ -75,7 +75,7 @@ def test_what_holds_shows_whatever_it_implies_and_a_broken_model_leaves_those_op
 
 
 @pytest.mark.skipif(not ELLE.is_file(), reason="Elle's table is not beside this checkout")
-def test_the_table_says_what_elle_says():
+def test_table_matches_elle():
     models, anomalies, _ = ELLE.read_text().split("\n\n")
     written = {"GSI": "G-SI", "GSIa": "G-SIa", "GSIb": "G-SIb"}  # Elle's two parts write these differently
     for line in models.splitlines()[1:]:
@@ -87,5 +87,5 @@ def test_the_table_says_what_elle_says():
         assert ours - {"garbage-read", "G-SIa"} - cycles - whole == expected, name
     for line in anomalies.splitlines()[1:]:
         name, _, implied = line.partition("\t")
-        meaning = table().meaning[written.get(name, name)]
+        meaning = load_model_table().meaning[written.get(name, name)]
         assert {written.get(other, other) for other in implied.split()} <= meaning

@@ -4,15 +4,15 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
-from splitbrain.checkers.monitors.deadlines import matching
+from splitbrain.checkers.monitors.deadlines import match_deadlines
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.verdict import Anomaly
 from tests.checkers.histories_monitors import Simulated
-from tests.checkers.lines_purpose import history as written
+from tests.checkers.history_lines import history as written
 
 CONTEXT = CheckContext(expected="linearizable")
 CHECKERS = {"queue": Queue, "stack": Stack, "priority-queue": PriorityQueue, "set-object": SetObject}
@@ -31,7 +31,7 @@ def steps(*done):
     return history(*lines)
 
 
-def judged(kind, made, **options):
+def check_and_verify(kind, made, **options):
     verdict = CHECKERS[kind](**options).check(made, CONTEXT)
     for anomaly in verdict.anomalies:
         assert verify_witness(made, anomaly), anomaly.message
@@ -59,8 +59,8 @@ def judged(kind, made, **options):
         ("set-object", [("contains", 1, True)], "fresh", "1 was never added to the set"),
     ],
 )
-def test_each_rule_has_its_kind_and_its_sentence(kind, ops, found, says):
-    verdict = judged(kind, steps(*ops))
+def test_each_rule_has_its_kind_and_message(kind, ops, found, says):
+    verdict = check_and_verify(kind, steps(*ops))
     assert verdict.valid is False and verdict.anomalies[0].kind == found and says in verdict.anomalies[0].message
     assert verdict.not_models == ["linearizable", "strict-serializable"] and verdict.counts == {"nonlinearizable": 1}
     weaker = CHECKERS[kind]().check(steps(*ops), CheckContext(expected="sequential"))
@@ -81,23 +81,23 @@ def test_each_rule_has_its_kind_and_its_sentence(kind, ops, found, says):
         ("set-object", [("remove", 1, False), ("add", 1, 1), ("remove", 1, 1), ("contains", 1, False), ("add", [2], True)]),
     ],
 )
-def test_what_is_right_is_valid(kind, ops):
-    verdict = judged(kind, steps(*ops))
+def test_correct_histories_are_valid(kind, ops):
+    verdict = check_and_verify(kind, steps(*ops))
     assert verdict.valid is True and verdict.holds == ["linearizable"]
 
 
-def test_the_smallest_first():
+def test_priority_queue_with_smallest_first():
     ops = steps(("insert", 2, 2), ("insert", 1, 1), ("poll", None, 1))
-    assert judged("priority-queue", ops, first="smallest").valid is True
-    verdict = judged("priority-queue", steps(("insert", 2, 2), ("insert", 1, 1), ("poll", None, 2)), first="smallest")
+    assert check_and_verify("priority-queue", ops, first="smallest").valid is True
+    verdict = check_and_verify("priority-queue", steps(("insert", 2, 2), ("insert", 1, 1), ("poll", None, 2)), first="smallest")
     assert verdict.valid is False and "a smaller value was inside: 1" in verdict.anomalies[0].message
 
 
-def test_a_failed_op_proves_nothing_and_an_unknown_one_may_act_late():
+def test_failed_op_has_no_effect_and_crashed_op_may_take_effect_late():
     lost = [(0, "invoke", "enqueue", 1), (0, "fail", "enqueue", 1), (0, "invoke", "dequeue", None), (0, "ok", "dequeue", 1)]
-    assert judged("queue", history(*lost)).anomalies[0].kind == "fresh"
+    assert check_and_verify("queue", history(*lost)).anomalies[0].kind == "fresh"
     lost[1] = (0, "info", "enqueue", 1)
-    assert judged("queue", history(*lost[:2], *((1, *line[1:]) for line in lost[2:]))).valid is True
+    assert check_and_verify("queue", history(*lost[:2], *((1, *line[1:]) for line in lost[2:]))).valid is True
     empty = [
         (0, "invoke", "push", 1),
         (0, "ok", "push", 1),
@@ -105,29 +105,29 @@ def test_a_failed_op_proves_nothing_and_an_unknown_one_may_act_late():
         (1, "info", "pop", None),
         (0, "invoke", "pop", None),
     ]
-    assert judged("stack", history(*empty, (0, "ok", "pop", None))).valid is True
+    assert check_and_verify("stack", history(*empty, (0, "ok", "pop", None))).valid is True
     after = [*empty[:2], (0, "invoke", "pop", None), (0, "ok", "pop", None), *empty[2:4]]
-    assert judged("stack", history(*after)).anomalies[0].kind == "empty"
+    assert check_and_verify("stack", history(*after)).anomalies[0].kind == "empty"
 
 
-def test_nothing_is_valid_by_absence():
+def test_history_without_observations_is_unknown():
     for made in (history(), steps(("enqueue", 1, 1)), history((0, "invoke", "dequeue", None), (0, "info", "dequeue", None))):
-        verdict = judged("queue", made)
+        verdict = check_and_verify("queue", made)
         assert verdict.valid == "unknown" and verdict.reason.startswith("nothing of the")
-    assert judged("set-object", steps(("add", 1, 1), ("remove", 1, 1))).valid == "unknown"
+    assert check_and_verify("set-object", steps(("add", 1, 1), ("remove", 1, 1))).valid == "unknown"
 
 
-def test_keys_are_judged_by_themselves():
+def test_keys_are_checked_separately():
     def keyed(f, key, asked, answered):
         return f, {"key": key, "value": asked}, {"key": key, "value": answered}
 
     good = [keyed("push", "a", 1, 1), keyed("push", "b", 1, 1), keyed("pop", "a", None, 1), keyed("pop", "b", None, 1)]
-    verdict = judged("stack", steps(*good))
+    verdict = check_and_verify("stack", steps(*good))
     assert verdict.valid is True and verdict.facts == {"keys": 2, "by_monitor": 2, "by_search": 0}
-    bad = judged("stack", steps(*good, keyed("pop", "b", None, 1)))
+    bad = check_and_verify("stack", steps(*good, keyed("pop", "b", None, 1)))
     assert bad.anomalies[0].key == "b" and bad.anomalies[0].kind == "repeat"
     tuples = steps(("enqueue", ["a", 1], ["a", 1]), ("dequeue", ["a", None], ["a", 1]), ("dequeue", ["b", None], ["b", None]))
-    assert judged("queue", tuples).facts["keys"] == 2
+    assert check_and_verify("queue", tuples).facts["keys"] == 2
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_keys_are_judged_by_themselves():
         ("stack", [(0, "invoke", "pop", {"key": 1}), (0, "ok", "pop", {"key": 2, "value": 1})], "op 1: it answers for key 2"),
     ],
 )
-def test_an_odd_op_is_named(kind, lines, says):
+def test_malformed_op_is_named_in_the_error(kind, lines, says):
     with pytest.raises(HistoryError) as caught:
         CHECKERS[kind]().check(history(*lines), CONTEXT)
     assert says in str(caught.value)
@@ -152,7 +152,7 @@ def test_an_odd_op_is_named(kind, lines, says):
 def test_an_anomaly_planted_in_a_large_history_is_found_and_named(kind):
     simulated = Simulated(kind, 1500, 1)
     made, at = simulated.history, simulated.quiet
-    assert judged(kind, made).valid is True
+    assert check_and_verify(kind, made).valid is True
 
     def planted(*done):
         """Return the history with these operations, on separate values, inserted half way."""
@@ -187,7 +187,7 @@ def test_an_anomaly_planted_in_a_large_history_is_found_and_named(kind):
         if kind == "stack":
             plants["order"] = [(add, low, low), (add, high, high), (remove, None, low), (remove, None, high)]
     for name, done in plants.items():
-        verdict = judged(kind, planted(*done))
+        verdict = check_and_verify(kind, planted(*done))
         assert verdict.valid is False, name
         assert name in {anomaly.kind for anomaly in verdict.anomalies}, (name, verdict.anomalies)
         assert all(len(anomaly.witness["acts"]) <= 8 for anomaly in verdict.anomalies if anomaly.kind == name)
@@ -195,15 +195,15 @@ def test_an_anomaly_planted_in_a_large_history_is_found_and_named(kind):
 
 def test_repeated_values_are_left_to_the_complete_search():
     right = [("enqueue", 1, 1), ("enqueue", 1, 1), ("dequeue", None, 1), ("dequeue", None, 1), ("dequeue", None, None)]
-    verdict = judged("queue", steps(*right))
+    verdict = check_and_verify("queue", steps(*right))
     assert verdict.valid is True and verdict.facts == {"keys": 1, "by_monitor": 0, "by_search": 1}
-    assert judged("queue", steps(*right, ("dequeue", None, 1))).valid is False
+    assert check_and_verify("queue", steps(*right, ("dequeue", None, 1))).valid is False
     stack = [("push", 1, 1), ("push", 2, 2), ("push", 1, 1), ("pop", None, 1), ("pop", None, 1)]
-    assert judged("stack", steps(*stack)).valid is False
+    assert check_and_verify("stack", steps(*stack)).valid is False
     ties = [("insert", 1, 1), ("insert", 1.0, 1.0), ("poll", None, 1.0), ("poll", None, 1)]
-    assert judged("priority-queue", steps(*ties)).valid is True
-    assert judged("priority-queue", steps(*ties, ("poll", None, 1)), first="smallest").valid is False
-    assert judged("priority-queue", steps(("insert", "b", "b"), ("insert", "a", "a"), ("poll", None, "b"))).valid is True
+    assert check_and_verify("priority-queue", steps(*ties)).valid is True
+    assert check_and_verify("priority-queue", steps(*ties, ("poll", None, 1)), first="smallest").valid is False
+    assert check_and_verify("priority-queue", steps(("insert", "b", "b"), ("insert", "a", "a"), ("poll", None, "b"))).valid is True
 
 
 def test_a_search_beyond_its_budget_is_unknown_and_says_so():
@@ -217,27 +217,27 @@ def test_a_search_beyond_its_budget_is_unknown_and_says_so():
             PriorityQueue(**options)
 
 
-def test_values_that_had_to_share_too_few_removes_are_named():
+def test_more_missing_values_than_crashed_removes_is_reported():
     made = [(f"{n}", "enqueue", n) for n in (1, 2, 3)]
     lines = [(0, type_, f, value) for _, f, value in made for type_ in ("invoke", "ok")]
     lines += [(1, "invoke", "dequeue", None), (1, "info", "dequeue", None), (0, "invoke", "dequeue", None), (0, "ok", "dequeue", 3)]
-    verdict = judged("queue", history(*lines))
+    verdict = check_and_verify("queue", history(*lines))
     assert verdict.anomalies[0].witness["rule"] == "crowded"
     assert "these 2 values" in verdict.anomalies[0].message
     assert "only 1 remove of unknown outcome had been called by then (#6)" in verdict.anomalies[0].message
     forged = verdict.anomalies[0]
     forged.witness["due"] = forged.witness["due"][:1]  # one value can have been taken by the one remove
     assert not verify_witness(history(*lines), forged)
-    assert judged("queue", history(*lines[:-2], (2, "invoke", "dequeue", None), *lines[-2:])).valid is True
+    assert check_and_verify("queue", history(*lines[:-2], (2, "invoke", "dequeue", None), *lines[-2:])).valid is True
 
 
-def test_a_later_look_tells_that_a_value_had_to_be_gone_earlier():
+def test_later_peek_sets_an_earlier_deadline():
     # 23 was looked at after 17 was in, and polled by #10: so 2 and 17, which are smaller, were gone by then; one remove can have taken one
     lines = [(2, "invoke", "poll", None), (2, "info", "poll", None)]
     lines += [(3, type_, "insert", value) for value in (23, 2) for type_ in ("invoke", "ok")]
     lines += [(4, "invoke", "poll", None), (0, "invoke", "insert", 17), (0, "ok", "insert", 17), (0, "invoke", "peek", None)]
     lines += [(4, "ok", "poll", 23), (0, "ok", "peek", 23)]
-    verdict = judged("priority-queue", history(*lines), first="smallest")
+    verdict = check_and_verify("priority-queue", history(*lines), first="smallest")
     assert verdict.valid is False and verdict.anomalies[0].witness["rule"] == "crowded"
     assert "peek 23 (#9-#11), hence before process 4: poll 23 (#6-#10)" in verdict.anomalies[0].message
     forged = verdict.anomalies[0]
@@ -245,7 +245,7 @@ def test_a_later_look_tells_that_a_value_had_to_be_gone_earlier():
     assert not verify_witness(history(*lines), forged)
 
 
-def test_the_verifier_wants_all_that_changed_a_quoted_value():
+def test_verifier_requires_all_changes_of_a_quoted_value():
     made = steps(("enqueue", 1, 1), ("enqueue", 2, 2), ("dequeue", None, 1), ("dequeue", None, 2))
     forged = Anomaly("nonlinearizable", "", witness={"object": "queue", "keyed": "auto", "rule": "order", "until": 7, "acts": [0, 2, 6]})
     assert not verify_witness(made, forged)  # 2 went out before 1, if nobody knew that 1 had gone
@@ -259,18 +259,18 @@ def test_an_empty_answer_is_disproved_by_the_fewest_values():
         lines += [(process, "invoke", "push", value), (process, "ok", "push", value)]
     lines += [(9, "invoke", "pop", None), (0, "invoke", "pop", None), (0, "ok", "pop", 3), (1, "invoke", "pop", None), (1, "ok", "pop", 2)]
     lines += [(9, "ok", "pop", None), (2, "invoke", "pop", None), (2, "ok", "pop", 1)]
-    assert len(judged("stack", history(*lines)).anomalies[0].witness["acts"]) == 3  # 1 alone was inside all the time
+    assert len(check_and_verify("stack", history(*lines)).anomalies[0].witness["acts"]) == 3  # 1 alone was inside all the time
 
 
-def test_values_without_a_rank_among_the_others_are_refused():
+def test_incomparable_priorities_are_rejected():
     with pytest.raises(HistoryError):
         PriorityQueue().check(steps(("insert", "a", "a"), ("insert", 1, 1), ("poll", None, 1)), CONTEXT)
 
 
-def test_a_remove_that_was_called_too_late_serves_nobody():
-    assert matching([9, 3], [1, 4]) == ([1, 0], 2)
-    assert matching([3], [4]) == ([0], 0)
-    assert matching([5, 4], [1]) == ([1, 0], 1)
+def test_crashed_remove_after_the_deadline_is_not_matched():
+    assert match_deadlines([9, 3], [1, 4]) == ([1, 0], 2)
+    assert match_deadlines([3], [4]) == ([0], 0)
+    assert match_deadlines([5, 4], [1]) == ([1, 0], 1)
 
 
 @pytest.mark.parametrize("expected", ["", "Linearizable", "strict-serializable", "PL-SS", "strong-serializable"])

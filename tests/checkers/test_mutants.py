@@ -10,20 +10,20 @@ import pytest
 TOP = Path(__file__).resolve().parents[2]
 sys.path.append(str(TOP / "bench"))
 
-from mutation import LISTS, _broken, _copied, read_parts  # noqa: E402
+from mutation import MUTANT_LISTS, _apply_mutant, _copy_tree, read_parts  # noqa: E402
 
 
-@pytest.mark.parametrize("name", sorted(path.stem for path in LISTS.glob("*.toml")))
+@pytest.mark.parametrize("name", sorted(path.stem for path in MUTANT_LISTS.glob("*.toml")))
 def test_every_mutant_applies_and_compiles(name):
     for part in read_parts(name):
         assert [test for test in part.tests if test.startswith("tests/") and not (TOP / test.partition("::")[0]).is_file()] == []
         for mutant in part.mutants:
-            path, mutated = _broken(TOP / part.folder, mutant)
+            path, mutated = _apply_mutant(TOP / part.folder, mutant)
             assert mutated != path.read_text()
 
 
 def test_tests_in_the_copy_import_the_checkers_of_the_copy(tmp_path):
-    copy = _copied(tmp_path)
+    copy = _copy_tree(tmp_path)
     command = [sys.executable, "-c", "import splitbrain.checkers as checkers, testkit; print(checkers.__file__, testkit.__file__)"]
     result = subprocess.run(command, env={**os.environ, "PYTHONPATH": str(copy)}, cwd=copy, capture_output=True, text=True, check=True)
     assert [Path(file).resolve().parent for file in result.stdout.split()] == [copy.resolve() / "checkers", copy.resolve() / "testkit"]

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from splitbrain.harness.history.formats import jsonl
-from splitbrain.harness.judge.case import Question, known_models
-from splitbrain.harness.judge.judging import judge_path
+from splitbrain.harness.check.case import CheckRequest, known_models
+from splitbrain.harness.check.checking import check_path
 
 REGISTER = [("write", 1), ("write", 2)], [("read", None)]
 SET = [("add", 1), ("add", 2)]
@@ -46,7 +46,7 @@ OPS = {
 }
 SETTINGS = {"semaphore": {"permits": 2}}
 # the outcome of the changing ops and of the observing ops; None leaves them out
-ENDS = [("ok", None), ("ok", "fail"), ("ok", "info"), ("ok", "open"), ("fail", "fail"), ("info", "info"), (None, "fail"), (None, "info")]
+OUTCOMES = [("ok", None), ("ok", "fail"), ("ok", "info"), ("ok", "open"), ("fail", "fail"), ("info", "info"), (None, "fail"), (None, "info")]
 # the empty result of each observing op
 EMPTY = {"contains": False, "holds": False, "dump": {}, "read-init": 0, "drain": [], "watch": []}
 NOT_EMPTY = {"echo", "cas", "acquire", "release", "insert", "order", "inc", "poll"}
@@ -69,32 +69,32 @@ def lines(model, ends, times=1):
     return "".join(text)
 
 
-def judged(path, text, model):
+def check_text(path, text, model):
     path.write_text(text)
-    return judge_path(path, Question(as_model=model, options=SETTINGS.get(model, {})))
+    return check_path(path, CheckRequest(as_model=model, options=SETTINGS.get(model, {})))
 
 
 @pytest.mark.parametrize("model", sorted(known_models()))
-def test_nobody_observed_anything(tmp_path, model):
-    for ends in ENDS:
+def test_history_without_observations_is_unknown(tmp_path, model):
+    for ends in OUTCOMES:
         if model == "cas-register" and ends[0] == "ok":
             continue  # a cas that succeeded, or failed once a value is there, is an observation
         if text := lines(model, ends):
-            results = judged(tmp_path / "h.jsonl", text, model)
+            results = check_text(tmp_path / "h.jsonl", text, model)
             assert results.valid == "unknown" and results.reason, (ends, results.error, results.reason)
 
 
 @pytest.mark.parametrize("model", sorted(name for name, (_, asks) in OPS.items() if not NOT_EMPTY & {f for f, _ in asks}))
-def test_reads_that_found_nothing_of_what_nobody_wrote(tmp_path, model):
+def test_empty_reads_without_writes_are_unknown(tmp_path, model):
     for ends in [(None, "empty"), ("fail", "empty")]:
-        results = judged(tmp_path / "h.jsonl", lines(model, ends), model)
+        results = check_text(tmp_path / "h.jsonl", lines(model, ends), model)
         assert results.valid == "unknown" and results.reason, (ends, results.error, results.reason)
 
 
 @pytest.mark.parametrize("model", ["register", "list-append", "rw-register", "queue", "stack", "priority-queue", "set-object", "serial"])
-def test_the_same_on_arrays(tmp_path, monkeypatch, model):
-    monkeypatch.setattr(jsonl, "LARGE", 0)
+def test_history_without_observations_is_unknown_on_arrays(tmp_path, monkeypatch, model):
+    monkeypatch.setattr(jsonl, "MIN_COLUMN_BYTES", 0)
     monkeypatch.setattr(jsonl, "LARGE_TXNS", 0)
-    for ends in [*ENDS[:2], ENDS[3], (None, "empty"), ("fail", "empty")]:
-        results = judged(tmp_path / "h.jsonl", lines(model, ends, 4), model)
+    for ends in [*OUTCOMES[:2], OUTCOMES[3], (None, "empty"), ("fail", "empty")]:
+        results = check_text(tmp_path / "h.jsonl", lines(model, ends, 4), model)
         assert results.valid == "unknown" and results.reason, (ends, results.error, results.reason)

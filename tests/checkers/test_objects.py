@@ -6,20 +6,20 @@ import pytest
 from splitbrain.checkers.objects import Linearizable, verify_witness
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
-from splitbrain.checkers.objects.models.users import UsersModel
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.checkers.objects.models.users import UserModel
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
 from testkit.checkers import histories_objects as made
-from tests.checkers.object_examples import LINEARIZABLE, check, history, the_one
+from tests.checkers.object_examples import LINEARIZABLE, check, history, get_only_anomaly
 
 
-def story(anomaly):
+def get_explanation(anomaly):
     """Return the model's explanation. For a lock, the message itself is a simpler one."""
     return anomaly.witness.get("story", anomaly.message)
 
 
-def test_the_story_says_what_was_there_and_why_the_next_op_cannot_be():
+def test_message_gives_the_state_and_why_the_next_op_is_illegal():
     text = """
     0 invoke enqueue 1
     0 ok enqueue 1
@@ -28,7 +28,7 @@ def test_the_story_says_what_was_there_and_why_the_next_op_cannot_be():
     1 invoke dequeue
     1 ok dequeue 2
     """
-    anomaly = the_one(check(text, "queue"))
+    anomaly = get_only_anomaly(check(text, "queue"))
     assert anomaly.message == (
         "these operations have no order that is possible for a queue: process 0: enqueue 1 (#0-#1); process 0: enqueue 2 (#2-#3); "
         "process 1: dequeue -> 2 (#4-#5). At the start the queue is empty; when process 1: dequeue -> 2 (#4-#5) returns, every order of "
@@ -40,8 +40,8 @@ def test_the_story_says_what_was_there_and_why_the_next_op_cannot_be():
     ]
 
 
-def test_a_window_that_begins_while_an_op_is_open_knows_that_it_has_acted(monkeypatch):
-    monkeypatch.setattr(shrinking, "SMALL", 0)
+def test_window_start_records_pending_ops_already_applied(monkeypatch):
+    monkeypatch.setattr(shrinking, "SMALL_WINDOW_OPS", 0)
     text = """
     0 invoke add 1
     1 invoke add-and-get 1
@@ -50,25 +50,25 @@ def test_a_window_that_begins_while_an_op_is_open_knows_that_it_has_acted(monkey
     0 ok add 1
     2 ok read 5
     """
-    witness = the_one(check(text, "counter")).witness
+    witness = get_only_anomaly(check(text, "counter")).witness
     assert (witness["begin"], witness["starts"]) == (2, [{"state": "is 2", "acted": [0]}])
     assert [state["state"] for state in witness["next"][0]["impossible"]] == ["is 2"]
 
 
-def test_what_a_boundless_supply_of_crashed_ops_explains_is_searched_again(monkeypatch):
-    monkeypatch.setattr(searching, "FIRST", 0)
-    monkeypatch.setattr(searching, "BEAMS", (1,))  # 2 is reached by 1 + 1 and by 2: one of them is cut
+def test_success_of_the_unlimited_pass_is_not_conclusive(monkeypatch):
+    monkeypatch.setattr(searching, "FIRST_PASS_BUDGET", 0)
+    monkeypatch.setattr(searching, "BEAM_WIDTHS", (1,))  # 2 is reached by 1 + 1 and by 2: one of them is cut
     crashed = "".join(f"{process} invoke add {n}\n{process} info add {n}\n" for process, n in enumerate((1, 1, 2)))
     assert check(crashed + "4 invoke read\n4 ok read 2\n4 invoke read\n4 ok read 4", "counter").valid is True
     assert check(crashed + "4 invoke read\n4 ok read 2\n4 invoke read\n4 ok read 5", "counter").valid is False
 
 
-def test_a_window_keeps_what_changes_all_parts(tmp_path, monkeypatch):
-    monkeypatch.setattr(UsersModel, "part", lambda self, act: self.wrapped.part(act))  # none of ours has parts and changes all of them
+def test_window_keeps_ops_that_change_all_parts(tmp_path, monkeypatch):
+    monkeypatch.setattr(UserModel, "part", lambda self, act: self.wrapped.part(act))  # none of ours has parts and changes all of them
     path = tmp_path / "board.py"
     path.write_text(BOARD)
     marked = "".join(f"0 invoke mark {n}\n0 ok mark {n}\n" for n in range(5))
-    anomaly = the_one(check(f"{marked}1 invoke wipe\n1 ok wipe\n2 invoke look 9\n2 ok look true", f"{path}:Board"))
+    anomaly = get_only_anomaly(check(f"{marked}1 invoke wipe\n1 ok wipe\n2 invoke look 9\n2 ok look true", f"{path}:Board"))
     assert anomaly.witness["parts"] is None
 
 
@@ -91,7 +91,7 @@ class Board:
 """
 
 
-def test_a_witness_that_quotes_what_never_was_proves_nothing():
+def test_witness_quoting_a_nonexistent_op_is_rejected():
     recorded = history("0 invoke read\n0 ok read 1")
     (anomaly,) = Linearizable("register").check(recorded, LINEARIZABLE).anomalies
     assert verify_witness(recorded, anomaly)
@@ -101,7 +101,7 @@ def test_a_witness_that_quotes_what_never_was_proves_nothing():
     assert not verify_witness(recorded, anomaly)
 
 
-def test_what_is_open_and_cannot_help_is_named_too():
+def test_message_covers_states_reached_by_pending_ops():
     text = """
     0 invoke decr
     1 invoke incr
@@ -110,8 +110,8 @@ def test_what_is_open_and_cannot_help_is_named_too():
     0 ok decr 1
     2 ok decr 1
     """
-    anomaly = the_one(check(text, "semaphore"))
-    assert "every order of earlier ops leaves one that has 0 permits, but it needs 1" in story(anomaly)
+    anomaly = get_only_anomaly(check(text, "semaphore"))
+    assert "every order of earlier ops leaves one that has 0 permits, but it needs 1" in get_explanation(anomaly)
 
 
 @pytest.mark.parametrize(
@@ -146,8 +146,8 @@ def test_what_is_open_and_cannot_help_is_named_too():
         ("multi-register", '0 invoke read {"x": null, "y": null}\n0 ok read {"x": 1, "y": 2}', "it read 'x' as 1, 'y' as 2"),
     ],
 )
-def test_each_model_says_why_in_its_own_words(model, text, why):
-    assert why in story(the_one(check(text, model)))
+def test_each_model_explains_why_an_op_is_illegal(model, text, why):
+    assert why in get_explanation(get_only_anomaly(check(text, model)))
 
 
 @pytest.mark.parametrize(
@@ -203,23 +203,23 @@ def test_each_model_says_why_in_its_own_words(model, text, why):
         ("set", {}, "0 invoke add 1\n0 ok add true\n1 invoke add true\n1 ok add true\n0 invoke read\n0 ok read [true, 1]"),
     ],
 )
-def test_what_is_in_order(model, options, text):
+def test_correct_histories_are_valid(model, options, text):
     assert check(text, model, **options).valid is True
 
 
-def test_keys_are_objects_of_their_own_and_the_bad_one_is_named():
+def test_keys_are_checked_separately_and_the_bad_one_is_named():
     text = "\n".join(
         f'0 invoke enqueue {{"key": "{key}", "value": 1}}\n0 ok enqueue {{"key": "{key}", "value": 1}}\n'
         f'0 invoke dequeue {{"key": "{key}", "value": null}}\n0 ok dequeue {{"key": "{key}", "value": {got}}}'
         for key, got in (("a", 1), ("b", 2))
     )
-    anomaly = the_one(check(text, "queue"))
+    anomaly = get_only_anomaly(check(text, "queue"))
     assert anomaly.key == "b"
     tuples = "0 invoke push [1, 7]\n0 ok push [1, 7]\n0 invoke pop [1, null]\n0 ok pop [1, 8]"
-    assert the_one(check(tuples, "stack")).key == 1
+    assert get_only_anomaly(check(tuples, "stack")).key == 1
 
 
-def test_nothing_is_valid_by_absence():
+def test_history_without_observations_is_unknown():
     assert "nothing of the queue" in check("0 invoke enqueue 1\n0 ok enqueue 1", "queue").reason
     assert check(History([]), "mutex").valid == "unknown"
     assert check("0 invoke acquire\n0 info acquire", "mutex").valid == "unknown"
@@ -237,7 +237,7 @@ def test_a_weaker_model_than_linearizable_is_not_decided_here():
     assert verdict.valid == "unknown" and "whether it is sequential" in verdict.reason
 
 
-def test_row_14_a_refused_cas_and_a_write_that_nobody_read():
+def test_unread_crashed_write_may_explain_a_failed_cas():
     write = "0 invoke write 0\n0 ok write 0\n1 invoke write 7\n1 info write 7\n"
     refused = "0 invoke cas [0, 1]\n0 fail cas [0, 1]\n"
     assert check(write + refused + "2 invoke read\n2 ok read 0", "cas-register").valid is True
@@ -245,7 +245,7 @@ def test_row_14_a_refused_cas_and_a_write_that_nobody_read():
     # 7 was there when it was refused, and nobody can have written 0 again.
     assert check(write + refused + "2 invoke read\n2 ok read 0", "cas-register", failed_cas="observes").valid is False
     without = "0 invoke write 0\n0 ok write 0\n" + refused
-    assert "was refused, though it found 0" in the_one(check(without, "cas-register", failed_cas="observes")).message
+    assert "was refused, though it found 0" in get_only_anomaly(check(without, "cas-register", failed_cas="observes")).message
 
 
 @pytest.mark.parametrize(
@@ -304,18 +304,18 @@ def test_a_model_whose_reads_change_something_is_named(tmp_path):
 
 
 @pytest.mark.parametrize("model", made.PLANTED)
-def test_what_is_planted_in_a_large_valid_history_is_found(model):
+def test_violation_planted_in_a_large_history_is_found(model):
     recorded = made.valid(model, 600, 5, 7)
     settings = made.SETTINGS.get(model, {})
     verdict = Linearizable(model, **settings).check(recorded, LINEARIZABLE)
     assert verdict.valid is True, verdict
     broken, at = made.plant(model, recorded)
-    anomaly = the_one(check(broken, model, **settings))
+    anomaly = get_only_anomaly(check(broken, model, **settings))
     assert at in anomaly.ops and len(anomaly.witness["operations"]) <= 30, anomaly
 
 
 @pytest.mark.parametrize("model", sorted(made.PLANTED))
-def test_same_input_same_output(model):
+def test_verdict_is_deterministic(model):
     recorded, _ = made.plant(model, made.valid(model, 150, 4, 3))
     settings = made.SETTINGS.get(model, {})
     one, two = (msgspec.json.encode(Linearizable(model, **settings).check(recorded, LINEARIZABLE)) for _ in range(2))

@@ -9,16 +9,16 @@ import pytest
 from splitbrain.checkers.objects import make_model
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
-from splitbrain.checkers.objects.calls import objects_of, vocabulary
+from splitbrain.checkers.objects.partition import partition_history, get_vocabulary
 from splitbrain.checkers.objects.model import UNKNOWN, Act
 from splitbrain.checkers.objects.search import search_model
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from testkit.checkers import oracle_objects as oracle
 from testkit.checkers.compare_objects import compare
 
 
-@pytest.mark.parametrize("name", oracle.THINGS)
-def test_random_histories_are_judged_as_the_definition_says(name):
+@pytest.mark.parametrize("name", oracle.ORACLE_OBJECTS)
+def test_random_histories_match_the_oracle(name):
     histories = [oracle.random_history(random.Random(f"{name} {i}"), name) for i in range(400)]
     compared = [compare(history, name) for history in histories]
     for i, one in enumerate(compared):
@@ -30,24 +30,24 @@ def test_random_histories_are_judged_as_the_definition_says(name):
 
 
 @pytest.mark.parametrize("name", ["counter", "set", "deque", "multi-register", "permits", "unordered-queue"])
-def test_the_quick_tries_settle_nothing_wrongly(name, monkeypatch):
-    monkeypatch.setattr(searching, "FIRST", 0)
-    monkeypatch.setattr(searching, "BEAMS", (1,))
-    monkeypatch.setattr(searching, "QUICK", 300)
+def test_unlimited_and_beam_passes_match_the_oracle(name, monkeypatch):
+    monkeypatch.setattr(searching, "FIRST_PASS_BUDGET", 0)
+    monkeypatch.setattr(searching, "BEAM_WIDTHS", (1,))
+    monkeypatch.setattr(searching, "UNLIMITED_PASS_BUDGET", 300)
     for i in range(300):
         history = oracle.random_history(random.Random(f"quick {name} {i}"), name)
         assert not compare(history, name).differences, (name, i)
 
 
 @pytest.mark.parametrize("name", ["counter", "multi-register", "observing-register", "deque"])
-def test_windows_that_begin_in_the_middle_are_proved_too(name, monkeypatch):
-    monkeypatch.setattr(shrinking, "SMALL", 0)
+def test_windows_that_begin_mid_history_pass_verification(name, monkeypatch):
+    monkeypatch.setattr(shrinking, "SMALL_WINDOW_OPS", 0)
     for i in range(300):
         history = oracle.random_history(random.Random(f"middle {name} {i}"), name)
         assert not compare(history, name).differences, (name, i)
 
 
-SMALL = {
+SAMPLE_OPS = {
     "queue": [("enqueue", v) for v in (1, 2)] + [(f, None) for f in ("dequeue", "peek")],
     "stack": [("push", v) for v in (1, 2)] + [(f, None) for f in ("pop", "peek")],
     "deque": [(f"push_{e}", v) for e in ("front", "back") for v in (1, 2)]
@@ -69,16 +69,16 @@ SMALL = {
         ("txn", ("[", ("[", "r", "x", None), ("[", "w", "y", 2))),
     ],
 }
-IN_ORDER = ("stack", "mutex", "lease", "register", "cas-register")  # only their reads commute
+NON_COMMUTING = ("stack", "mutex", "lease", "register", "cas-register")  # only their reads commute
 RESULTS = (UNKNOWN, None, 1, 2, 3, 0, ("bool", True), ("bool", False), ("[",), ("[", 1), ("[", 1, 2), ("{", ("x", 1)))
 
 
-@pytest.mark.parametrize("name", SMALL)
-def test_what_a_model_says_of_its_acts_is_so_in_every_small_state(name):
+@pytest.mark.parametrize("name", SAMPLE_OPS)
+def test_reads_and_commute_hold_in_every_small_state(name):
     """Check `reads` and `commute` for all pairs of acts with any result, in all states that three acts lead to."""
     model = make_model(name, {})
     acts = []
-    for (f, argument), result in product(SMALL[name], RESULTS):
+    for (f, argument), result in product(SAMPLE_OPS[name], RESULTS):
         if f == "txn" and result is not UNKNOWN:
             result = ("[", ("[", "r", "x", result), argument[2])
         if f in model.silent and result is not UNKNOWN:
@@ -105,20 +105,20 @@ def test_what_a_model_says_of_its_acts_is_so_in_every_small_state(name):
                 forth = {after for middle in model.step(state, one) for after in model.step(middle, other)}
                 back = {after for middle in model.step(state, other) for after in model.step(middle, one)}
                 assert forth == back, (state, one, other)
-    assert (seen["reads"] > 0 or name == "mutex") and (seen["commute"] > 0) == (name not in IN_ORDER)
+    assert (seen["reads"] > 0 or name == "mutex") and (seen["commute"] > 0) == (name not in NON_COMMUTING)
 
 
 def test_the_queues_own_search_agrees_with_the_general_one():
     model = make_model("queue", {})
     for i in range(400):
         history = oracle.random_history(random.Random(f"own {i}"), "queue")
-        for operations in objects_of(history, vocabulary(model), model).values():
+        for operations in partition_history(history, get_vocabulary(model), model).values():
             own, general = search_model(operations, model), search_model(operations, model, exact=True)
             assert (own is None) == (general is None), i
 
 
 def test_the_search_of_the_models_agrees_with_the_search_of_registers():
-    from splitbrain.checkers.linearizable.operations import by_key as registers
+    from splitbrain.checkers.linearizable.operations import operations_by_key as registers
     from splitbrain.checkers.linearizable.search import search
     from testkit.checkers.oracle_linearizable import random_history
 
@@ -126,5 +126,5 @@ def test_the_search_of_the_models_agrees_with_the_search_of_registers():
     for i in range(300):
         history = random_history(random.Random(f"crashing-cas {i}"), "crashing-cas")
         theirs = {key: search(ops, None) is None for key, ops in registers(history, "auto", "nothing", "cas-register").items()}
-        ours = {key: search_model(ops, model) is None for (key, _), ops in objects_of(history, vocabulary(model), model).items()}
+        ours = {key: search_model(ops, model) is None for (key, _), ops in partition_history(history, get_vocabulary(model), model).items()}
         assert {key: ours.get(key, True) for key in theirs} == theirs

@@ -6,17 +6,17 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
-from tests.checkers.object_examples import check, history, the_one
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
+from tests.checkers.object_examples import check, history, get_only_anomaly
 
 TICKETS = Path(__file__).resolve().parents[2] / "examples" / "tickets.py"
 TAKEN = "0 invoke take\n1 invoke take\n0 ok take 1\n1 ok take 2\n0 invoke give 1\n0 ok give 1\n2 invoke take\n2 ok take 2"
 
 
-def test_a_users_model_is_told_as_ours_are():
-    anomaly = the_one(check(TAKEN, f"{TICKETS}:Tickets"))
+def test_user_model_gets_the_same_messages_as_builtin_ones():
+    anomaly = get_only_anomaly(check(TAKEN, f"{TICKETS}:Tickets"))
     assert "leaves one that is (1, 3), but it is not possible there" in anomaly.message
     assert check(TAKEN.replace("ok take 2", "ok take 1").replace("1 ok take 1", "1 ok take 3"), f"{TICKETS}:Tickets").valid is True
 
@@ -25,7 +25,7 @@ def test_a_users_model_from_the_command_line(tmp_path):
     path = tmp_path / "history.jsonl"
     lines = [msgspec.json.encode(op) for op in history(TAKEN).ops]
     path.write_bytes(b"\n".join(lines))
-    results = judge_path(path, Question(as_model=f"{TICKETS}:Tickets"))
+    results = check_path(path, CheckRequest(as_model=f"{TICKETS}:Tickets"))
     assert results.valid is False and results.anomalies[0].type == "nonlinearizable"
 
 
@@ -51,7 +51,7 @@ def test_a_users_model_that_fails_is_named_with_the_op(name, tmp_path):
 UNHASHABLE = "class Unhashable:\n    __hash__ = None\n"
 
 
-def test_a_users_model_that_cannot_be_made(tmp_path):
+def test_user_model_that_cannot_be_created_is_a_usage_error(tmp_path):
     path = tmp_path / "broken.py"
     path.write_text("class Broken:\n    def __init__(self):\n        1 / 0\n\n    def step(self, state, act):\n        return []\n")
     with pytest.raises(UsageError) as raised:

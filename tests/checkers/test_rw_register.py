@@ -8,20 +8,20 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, verify_witness
-from splitbrain.checkers.rw_register.checker import judge as judge_txns
-from splitbrain.checkers.rw_register.dependencies import dependencies
-from splitbrain.checkers.rw_register.orders import assumed_order
-from splitbrain.checkers.rw_register.phenomena import phenomena
+from splitbrain.checkers.rw_register.checker import check_register_txns as judge_txns
+from splitbrain.checkers.rw_register.dependencies import infer_dependencies
+from splitbrain.checkers.rw_register.version_order import infer_assumed_claims
+from splitbrain.checkers.rw_register.phenomena import find_phenomena
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from testkit.checkers import oracle_rw_register as oracle
 from testkit.checkers.oracle_serial import random_history as histories_serial
-from tests.checkers.list_append_examples import dense, history, serial
+from tests.checkers.list_append_examples import renumber, history, serial
 from tests.checkers.rw_register_examples import ONE_OF_EACH, overlapped, r, w
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
@@ -36,7 +36,7 @@ def judge(recorded, consistency="strict-serializable", **assumed):
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
-def test_each_anomaly_is_found_by_its_name(type_):
+def test_each_anomaly_type_is_detected(type_):
     verdict = judge(ONE_OF_EACH[type_])
     assert verdict.valid is False
     assert type_ in verdict.counts
@@ -92,7 +92,7 @@ class TestWhereOthersAreWrong:
         assert read.witness["value"] not in written
 
 
-def test_the_message_quotes_the_transactions_and_proves_each_edge():
+def test_message_quotes_transactions_and_explains_each_edge():
     anomaly = next(x for x in judge(ONE_OF_EACH["G-single-item-realtime"]).anomalies)
     assert anomaly.message == (
         "T1 = (w x 2) by process 1, #2–#3. T2 = (r x 1) by process 2, #4–#5. T1 had completed (#3) before T2 was invoked (#4); T2 read x "
@@ -121,12 +121,12 @@ class TestSourcesOfOrder:
     @pytest.mark.parametrize("stale", [1, 2])
     def test_overlapping_writes_all_precede_a_later_write(self, stale):
         first = history((0, [w("x", 1)]), (1, [w("x", 2)]))
-        recorded = dense([*first.ops, *serial((2, [w("x", 3)]), (3, [r("x", stale)])).ops])
+        recorded = renumber([*first.ops, *serial((2, [w("x", 3)]), (3, [r("x", stale)])).ops])
         assert judge(recorded).counts == {"G-single-item-realtime": 1}
 
     def test_nothing_follows_an_unknown_transaction_of_the_same_process(self):
         recorded = serial((0, [w("x", 1)], "info"), (0, [w("x", 2)]), (1, [r("x", 2)]), (2, [r("x", 1)]))
-        found = dependencies(Versions(read_register_txns(recorded)), ("sequential-keys",))
+        found = infer_dependencies(Versions(read_register_txns(recorded)), ("sequential-keys",))
         assert found.process is found.always and not any(why.kind == 0 for why in found.realtime.values())
         assert judge(recorded).valid is True
 
@@ -187,14 +187,14 @@ class TestSourcesOfOrder:
             facts = oracle.Facts(recorded)
             for key in facts.keys:
                 cyclic = []
-                claims = assumed_order(versions, versions.keys[key], ("linearizable-keys",), cyclic)
+                claims = infer_assumed_claims(versions, versions.keys[key], ("linearizable-keys",), cyclic)
                 ours = {(claim.before, claim.after) for claim in claims if claim.before is not None}
-                naive = oracle.closure(pairs(facts, key))
+                naive = oracle.closure(realtime_version_pairs(facts, key))
                 assert oracle.closure(ours) == naive and not cyclic and not any(a == b for a, b in naive)
             assert judge(recorded, linearizable_keys=True).valid is True
 
 
-def pairs(facts, key):
+def realtime_version_pairs(facts, key):
     """Return the version pairs that real time orders, from every pair of transactions that use the key."""
     touching = [t for t in facts.committed if t.final(key) is not None or facts.others_reads(t, key)]
     found = {(t.external(key)[1], t.final(key)) for t in touching if t.external(key)[0] and t.final(key) is not None}
@@ -215,14 +215,14 @@ def test_values_and_keys_are_compared_by_type(values):
     assert judge(history((0, [w(one, 5)]), (1, [r(other, 5)]))).counts == {"garbage-read": 1}
 
 
-def test_what_an_aborted_transaction_read_proves_nothing():
+def test_reads_of_aborted_transactions_are_ignored():
     assert judge(history((0, [w("x", 1)]), (1, [r("x", 7)], "fail"), (2, [r("x", 1)]))).valid is True
     assert judge(history((0, [w("x", 1)]), (1, [r("x", 7), w("y", 1)], "info"), (2, [r("x", 1)]))).valid is True
     assert judge(history((0, [w("x", 1)]), (1, [r("x", 7), w("y", 1)], "info"), (2, [r("y", 1)]))).counts == {"garbage-read": 1}
     assert judge(serial((0, [w("x", 1)], "info"), (1, [r("x")]))).valid is True
     told = history((0, [r("y", 1), w("y", 1)], "info"), (1, [r("y", 1)]))
     assert judge(told).counts == {"future-read": 1}
-    assert [finding.type for finding in phenomena(Versions(read_register_txns(told)))] == ["future-read"]
+    assert [finding.type for finding in find_phenomena(Versions(read_register_txns(told)))] == ["future-read"]
     both = history((0, [r("x", 9), w("x", 1)], "info"), (1, [r("x", 9), w("x", 2)]), (2, [r("x", 1)]), (3, [w("x", 9)]))
     lost = next(anomaly for anomaly in judge(both).anomalies if anomaly.type == "lost-update")
     assert [txn["ops"][0] for txn in lost.witness["txns"]] == [0, 1]  # by invocation, however they were found to have committed
@@ -235,12 +235,12 @@ def test_what_an_aborted_transaction_read_proves_nothing():
 
 
 @pytest.mark.parametrize("txns", [[], [(0, [w("x", 1)])], [(0, [r("x")], "fail")], [(0, [r("x")], "info"), (1, [w("x", 1)])]])
-def test_a_history_without_a_successful_read_proves_nothing(txns):
+def test_history_without_a_successful_read_is_unknown(txns):
     verdict = judge(history(*txns))
     assert verdict.valid == "unknown" and verdict.holds == [] and "nothing was observed" in verdict.reason
 
 
-def test_a_value_written_twice_leaves_only_what_an_order_of_transactions_decides():
+def test_value_written_twice_is_decided_by_the_complete_search():
     twice = [(0, [w("x", 1)]), (1, [w("x", 1)]), (2, [r("x", 1)])]
     assert judge(history(*twice)).valid is True
     assert judge(history(*twice[:2], (2, [r("x", 1), r("y", 5)]))).counts == {"garbage-read": 1}
@@ -259,7 +259,7 @@ def test_a_read_with_two_possible_writers_does_not_show_that_a_weak_model_holds(
         assert "has several possible writers (#0, #1)" in verdict.reason
 
 
-def test_the_promise_decides_what_is_tolerated():
+def test_promised_model_decides_which_anomalies_are_allowed():
     skew = ONE_OF_EACH["G2-item"]
     allowed = judge(skew, "snapshot-isolation")
     assert allowed.valid is True and allowed.reason == "snapshot-isolation allows what was found: G2-item"
@@ -274,26 +274,26 @@ def test_the_promise_decides_what_is_tolerated():
     assert RwRegister().check(skew, CheckContext()).valid is False
 
 
-def test_what_an_unknown_transaction_reports_may_leave_causality_open():
+def test_reads_of_an_unknown_transaction_may_leave_causality_undecided():
     told = (2, [r("x", 2), w("y", 1)], "info")
     recorded = history((0, [w("x", 1)]), (1, [r("x", 1), w("x", 2)]), told, (3, [r("y", 1), r("x", 1)]))
     verdict = judge(recorded, "causal")
     assert verdict.valid == "unknown" and "reports what it read" in verdict.reason and "causal-cerone" not in verdict.holds
 
 
-def test_what_an_anomaly_rules_out_beyond_its_type_is_ruled_out():
+def test_anomaly_rules_out_models_beyond_those_of_its_type():
     verdict = judge(histories_serial(random.Random(138)), "snapshot-isolation")
     assert verdict.counts == {"not-snapshot-isolated": 1} and verdict.not_models == ["consistent-view", "repeatable-read"]
 
 
-def test_causality_is_decided_too():
+def test_causality_violation_is_detected():
     broken = history((0, [w("x", 1)]), (1, [r("x", 1), w("y", 1)]), (2, [r("y", 1), w("z", 1)]), (3, [r("z", 1), r("x")]))
     assert judge(broken, "read-atomic").valid is True
     verdict = judge(broken, "causal")
     assert verdict.valid is False and {"causality-violation", "G-single-item"} & verdict.counts.keys()
 
 
-def test_wrong_names_and_histories_of_other_things_are_refused_in_words():
+def test_invalid_options_and_malformed_ops_are_rejected():
     with pytest.raises(UsageError, match="no consistency model 'serialisable'"):
         RwRegister("serialisable")
     with pytest.raises(UsageError, match="wfr-keys is true or false, not 'maybe'"):
@@ -305,7 +305,7 @@ def test_wrong_names_and_histories_of_other_things_are_refused_in_words():
         assert "op 1" in str(raised.value)
 
 
-def test_only_the_order_within_sessions_is_known_of_a_file_of_sessions():
+def test_session_history_ignores_real_time():
     late = serial((0, [w("x", 1)]), (1, [r("x")]))
     assert judge(late).valid is False
     sessions = History(late.ops, {"order": "session"})
@@ -319,7 +319,7 @@ def test_only_the_order_within_sessions_is_known_of_a_file_of_sessions():
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
-def test_a_witness_that_was_tampered_with_proves_nothing(type_):
+def test_tampered_witness_is_rejected(type_):
     recorded = ONE_OF_EACH[type_]
     anomaly = next(x for x in judge(recorded).anomalies if x.type == type_)
 

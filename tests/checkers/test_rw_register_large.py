@@ -6,18 +6,18 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from tests.checkers.list_append_examples import dense
-from tests.checkers.rw_register_examples import ONE_OF_EACH, late, valid_history
+from splitbrain.harness.core.op import Op
+from tests.checkers.list_append_examples import renumber
+from tests.checkers.rw_register_examples import ONE_OF_EACH, delay_some, valid_history
 
-LARGE = 1500
+TXN_COUNT = 1500
 
 
 @pytest.fixture(scope="module")
 def large():
-    return valid_history(LARGE, seed=1)
+    return valid_history(TXN_COUNT, seed=1)
 
 
 def judge(history, consistency="", **assumed):
@@ -42,7 +42,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
         for op in planted.ops
     ]
     half = len(large) // 2
-    recorded = dense([*large.ops[:half], *renamed, *large.ops[half:]])
+    recorded = renumber([*large.ops[:half], *renamed, *large.ops[half:]])
     verdict = RwRegister().check(recorded, CheckContext())
     alone = RwRegister().check(planted, CheckContext())
     aside = {"causality-violation"}  # a small history is also checked against other models
@@ -51,7 +51,7 @@ def test_each_anomaly_planted_in_a_valid_history_is_found_and_nothing_else(large
     assert all(verify_witness(recorded, anomaly) for anomaly in verdict.anomalies[:3])
 
 
-def test_stale_reads_are_judged_exactly_and_twice_the_same():
+def test_stale_history_gets_a_verified_and_deterministic_verdict():
     recorded = valid_history(2000, seed=2, stale=0.02)
     verdict = judge(recorded)
     assert verdict.valid is False and len(verdict.counts) >= 2
@@ -61,17 +61,17 @@ def test_stale_reads_are_judged_exactly_and_twice_the_same():
             assert verify_witness(recorded, anomaly), anomaly.message
 
 
-def test_a_serializable_history_that_strays_from_real_time_is_proved_by_an_order_that_nearly_keeps_it(monkeypatch):
-    recorded = late(valid_history(1200, seed=3, clients=6), 0.02, 12, seed=1)
+def test_slightly_late_history_is_serializable_without_a_complete_search(monkeypatch):
+    recorded = delay_some(valid_history(1200, seed=3, clients=6), 0.02, 12, seed=1)
     strict = judge(recorded)
     assert strict.valid is False and all(type_.endswith("-realtime") for type_ in strict.counts)
-    monkeypatch.setattr("splitbrain.checkers.serial.checker.judge", None)  # not asked
+    monkeypatch.setattr("splitbrain.checkers.serial.checker.check_serial", None)  # not asked
     verdict = judge(recorded, "serializable")
     assert verdict.valid is True and "serializable" in verdict.holds and "strict-serializable" not in verdict.holds
     assert judge(recorded, "snapshot-isolation").valid is True
 
 
-def test_a_store_that_never_shows_a_write_is_found_out_in_linear_time():
+def test_database_that_never_shows_writes_is_detected():
     ops = []
     for i in range(3000):
         mops = [["w", "x", i]] if i % 2 else [["r", "x", None]]

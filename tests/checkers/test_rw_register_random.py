@@ -9,7 +9,7 @@ from testkit.checkers.compare_rw_register import compare
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_random_histories_are_judged_as_the_definitions_say(seed):
+def test_checker_agrees_with_oracle_on_random_histories(seed):
     compared = []
     for i in range(150):
         rng = random.Random(seed * 10**6 + i)

@@ -7,17 +7,17 @@ import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, checker
 from splitbrain.checkers.rw_register import fast as fast_path
-from splitbrain.checkers.rw_register.arrays import steps_from
-from splitbrain.checkers.rw_register.checker import judge
-from splitbrain.checkers.rw_register.compiled import as_arrays, compiled
+from splitbrain.checkers.rw_register.arrays import build_problem_from_columns
+from splitbrain.checkers.rw_register.checker import check_register_txns
+from splitbrain.checkers.rw_register.compiled import problem_to_arrays, load_compiled_loops
 from splitbrain.checkers.rw_register.fast import has_serial_order
-from splitbrain.checkers.rw_register.large import evident
-from splitbrain.checkers.rw_register.serial_order import PLAIN, Steps, explains, serial_order, steps_of
+from splitbrain.checkers.rw_register.large import facts_if_serial
+from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, OrderProblem, is_valid_order, find_serial_order, build_order_problem
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import read_txn_columns
-from testkit.checkers.oracle_rw_register import holding, random_history
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from testkit.checkers.oracle_rw_register import find_holding_models, random_history
 from tests.checkers.list_append_examples import serial
 from tests.checkers.rw_register_examples import ONE_OF_EACH, valid_history
 
@@ -34,13 +34,13 @@ def with_columns(history):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_an_order_exists_where_it_is_said_to(seed):
+def test_order_is_found_only_if_the_oracle_has_one(seed):
     outcomes = {True: 0, False: 0}
     for i in range(250):
         rng = random.Random(seed * 10**6 + i)
         history = random_history(rng)
         found = has_serial_order(read_register_txns(history))
-        if "strict-serializable" in holding(history):
+        if "strict-serializable" in find_holding_models(history):
             outcomes[found] += 1
         else:
             assert not found, (seed, i)
@@ -49,70 +49,70 @@ def test_an_order_exists_where_it_is_said_to(seed):
     )  # nothing read, or unknown writers that report reads: left to the search
 
 
-def test_a_value_written_twice_has_no_version_of_its_own():
+def test_value_written_twice_is_declined():
     # The first write of 1 precedes the read of 2. If it were confused with the second, an order would be found.
     again = serial((0, [["w", "x", 2]]), (1, [["w", "x", 1]]), (2, [["r", "x", 2]]), (3, [["w", "x", 1]]))
-    assert steps_of(read_register_txns(again)) is None and steps_from(columns_of(again)) is None
+    assert build_order_problem(read_register_txns(again)) is None and build_problem_from_columns(columns_of(again)) is None
     once = serial((0, [["w", "x", 2]]), (1, [["w", "x", 3]]), (2, [["r", "x", 3]]), (3, [["w", "x", 1]]))
-    assert has_serial_order(read_register_txns(once)) and evident(with_columns(once)) is not None
+    assert has_serial_order(read_register_txns(once)) and facts_if_serial(with_columns(once)) is not None
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_an_order_that_was_altered_explains_nothing(seed):
-    steps = steps_of(read_register_txns(valid_history(60, seed, clients=4, keys=2)))
-    order = serial_order(steps)
-    assert explains(steps, order)
-    assert not explains(steps, order[:-1]) and not explains(steps, [*order, order[0]])
-    assert not explains(steps, order[::-1])
+def test_altered_order_fails_replay(seed):
+    steps = build_order_problem(read_register_txns(valid_history(60, seed, clients=4, keys=2)))
+    order = find_serial_order(steps)
+    assert is_valid_order(steps, order)
+    assert not is_valid_order(steps, order[:-1]) and not is_valid_order(steps, [*order, order[0]])
+    assert not is_valid_order(steps, order[::-1])
     position = {txn: place for place, txn in enumerate(order)}
     txn = next(t for t in order if any(steps.writer[v] >= 0 for v in steps.read[steps.read_at[t] : steps.read_at[t + 1]]))
     first = next(v for v in steps.read[steps.read_at[txn] : steps.read_at[txn + 1]] if steps.writer[v] >= 0)
     order[position[txn]], order[position[steps.writer[first]]] = steps.writer[first], txn
-    assert not explains(steps, order)
+    assert not is_valid_order(steps, order)
 
 
 def test_an_order_must_keep_real_time():
-    steps = steps_of(read_register_txns(serial((0, [["r", "x", None]]), (1, [["r", "y", None]]))))
-    assert serial_order(steps) == [0, 1] and explains(steps, [0, 1]) and not explains(steps, [1, 0])
+    steps = build_order_problem(read_register_txns(serial((0, [["r", "x", None]]), (1, [["r", "y", None]]))))
+    assert find_serial_order(steps) == [0, 1] and is_valid_order(steps, [0, 1]) and not is_valid_order(steps, [1, 0])
 
 
 @pytest.mark.parametrize("clients", [2, 6, 20])
 def test_plain_and_compiled_loops_find_the_same_order(clients):
     for seed in range(4):
         txns = read_register_txns(valid_history(700, seed, clients=clients, keys=5))
-        steps, arrays = steps_of(txns), as_arrays(steps_of(txns))
-        order = serial_order(steps)
-        assert order is not None and list(serial_order(arrays, compiled())) == order
-        assert explains(steps, order) and explains(arrays, serial_order(arrays, compiled()), compiled())
+        steps, arrays = build_order_problem(txns), problem_to_arrays(build_order_problem(txns))
+        order = find_serial_order(steps)
+        assert order is not None and list(find_serial_order(arrays, load_compiled_loops())) == order
+        assert is_valid_order(steps, order) and is_valid_order(arrays, find_serial_order(arrays, load_compiled_loops()), load_compiled_loops())
 
 
 def test_compiled_and_plain_loops_give_up_alike():
     for i in range(150):
-        steps = steps_of(read_register_txns(random_history(random.Random(i))))
+        steps = build_order_problem(read_register_txns(random_history(random.Random(i))))
         if steps is not None:
-            order, again = serial_order(steps, PLAIN), serial_order(as_arrays(steps), compiled())
+            order, again = find_serial_order(steps, PLAIN_LOOPS), find_serial_order(problem_to_arrays(steps), load_compiled_loops())
             assert (order is None) == (again is None) and (order is None or order == list(again))
 
 
-def test_columns_give_the_same_steps_as_transactions():
+def test_columns_and_transactions_give_the_same_problem():
     kinds = set()
     for i in range(200):
         history = valid_history(40, i, clients=4, keys=3) if i % 4 == 0 else random_history(random.Random(i))
         named = History([msgspec.structs.replace(op, value=[[f, str(k), v] for f, k, v in op.value]) for op in history.ops])
         columns = columns_of(history)
-        plain = steps_of(read_register_txns(named))
+        plain = build_order_problem(read_register_txns(named))
         assert columns is not None
-        from_columns = steps_from(columns)
+        from_columns = build_problem_from_columns(columns)
         kinds.add(plain is None)
         assert (plain is None) == (from_columns is None), i
         if plain is not None:
-            for field in Steps._fields:
+            for field in OrderProblem._fields:
                 if field != "rank":  # versions of one moment may stand in either order
                     assert list(getattr(plain, field)) == list(getattr(from_columns, field)), (i, field)
     assert kinds == {True, False}
 
 
-def test_all_roads_give_the_same_verdict(monkeypatch):
+def test_all_paths_give_the_same_verdict(monkeypatch):
     history = valid_history(900, seed=4)
     exact = RwRegister().check(history, CheckContext())
     assert exact.valid is True
@@ -121,27 +121,27 @@ def test_all_roads_give_the_same_verdict(monkeypatch):
         patch.setattr(checker, "read_register_txns", None)  # disable the plain path
         assert RwRegister().check(large, CheckContext()) == exact
     with monkeypatch.context() as patch:
-        patch.setattr(fast_path, "LARGE", 10)
-        assert judge(read_register_txns(history), "strict-serializable") == exact
+        patch.setattr(fast_path, "MIN_TXNS_TO_COMPILE", 10)
+        assert check_register_txns(read_register_txns(history), "strict-serializable") == exact
 
     def nowhere():
         raise RuntimeError("cannot cache function: no locator available")
 
-    monkeypatch.setattr("splitbrain.checkers.rw_register.compiled.compiled", nowhere)
-    monkeypatch.setattr(fast_path, "LARGE", 10)
-    assert evident(large) is None
+    monkeypatch.setattr("splitbrain.checkers.rw_register.compiled.load_compiled_loops", nowhere)
+    monkeypatch.setattr(fast_path, "MIN_TXNS_TO_COMPILE", 10)
+    assert facts_if_serial(large) is None
     assert RwRegister().check(large, CheckContext()) == exact
 
 
 @pytest.mark.parametrize("type_", ONE_OF_EACH)
-def test_every_anomaly_is_left_to_the_exact_rules(type_):
+def test_no_order_is_found_for_any_anomaly(type_):
     half = valid_history(200, seed=1).ops[:250]
     planted = ONE_OF_EACH[type_]
     ops = [*half, *(msgspec.structs.replace(op, index=op.index + 250, process=op.process + 10**6) for op in planted.ops)]
     ops = [msgspec.structs.replace(op, value=[[f, f"{k}", v] for f, k, v in op.value]) for op in ops]
     assert not has_serial_order(read_register_txns(History(ops)))
-    assert evident(with_columns(History(ops))) is None
+    assert facts_if_serial(with_columns(History(ops))) is None
 
 
-def test_a_history_without_reads_is_left_to_the_exact_rules():
-    assert not has_serial_order([]) and evident(History([])) is None
+def test_no_order_is_found_for_an_empty_history():
+    assert not has_serial_order([]) and facts_if_serial(History([])) is None

@@ -7,8 +7,8 @@ from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.sequential import CausalRegister, PramRegister, SequentialRegister, verify_witness
 from splitbrain.checkers.sequential.programs import read_program
 from splitbrain.checkers.sequential.search import has_order
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from tests.checkers.sequential_examples import history, lagging
 
 MODELS = {
@@ -19,7 +19,7 @@ MODELS = {
 }
 
 
-def broken(text):
+def list_violated(text):
     """Return the models that a history violates, verifying each witness."""
     recorded = history(text) if isinstance(text, str) else text
     names = []
@@ -65,11 +65,11 @@ def broken(text):
         ("0 cas x [1,2] fail\n1 write x 1\n1 read x 1", []),
     ],
 )
-def test_by_hand(text, expected):
-    assert broken(text) == expected
+def test_small_histories_violate_the_expected_models(text, expected):
+    assert list_violated(text) == expected
 
 
-def test_a_message_names_each_step_and_the_circle():
+def test_message_names_each_edge_and_the_cycle():
     verdict = SequentialRegister().check(history("0 write x 1\n0 write x 2\n1 read x 2\n1 read x 1"), CheckContext())
     (anomaly,) = verdict.anomalies
     assert anomaly.type == "nonsequential" and anomaly.key == "x" and anomaly.ops == list(range(8))
@@ -77,7 +77,7 @@ def test_a_message_names_each_step_and_the_circle():
     assert "process 1 read 1 (#6-#7, key 'x') (same process)" in anomaly.message and anomaly.message.endswith("a circle: #0 < #2 < #0.")
 
 
-def test_what_is_forced_needs_no_search():
+def test_cycle_in_the_forced_order_needs_no_search():
     # Both saw 5 before they wrote, so whoever still read 5 afterwards came before the other's write.
     text = "2 write x 5\n2 write y 5\n0 read x 5\n1 read y 5\n0 write x 1\n1 write y 1\n0 read y 5\n1 read x 5"
     assert SequentialRegister(budget=0).check(history(text), CheckContext()).valid is False
@@ -100,7 +100,7 @@ def test_repeated_values_are_searched_and_the_part_that_has_no_order_is_small():
     assert unsure.valid == "unknown" and "several writers" in unsure.reason
 
 
-def test_unknown():
+def test_no_observations_or_spent_budget_is_unknown():
     nothing = SequentialRegister().check(history("0 write x 1"), CheckContext())
     assert nothing.valid == "unknown" and "nothing was observed" in nothing.reason
     many = history("\n".join(f"{i % 3} write x {i % 2}\n{3 + i % 3} read x {i * i % 2}" for i in range(12)))
@@ -111,7 +111,7 @@ def test_unknown():
 
 
 @pytest.mark.parametrize(("model", "valid"), [("sequential", False), ("causal", True), ("PRAM", True), ("read-your-writes", "unknown")])
-def test_the_register_checker_asks_the_checker_of_the_model_expected(model, valid):
+def test_register_checker_delegates_to_the_expected_model(model, valid):
     recorded = history("0 write x 1\n0 read y null\n1 write y 1\n1 read x null\n2 read x 1\n2 read y 1")
     assert LinearizableRegister().check(recorded, CheckContext(expected="linearizable")).valid is False
     verdict = LinearizableRegister().check(recorded, CheckContext(expected=model))
@@ -139,7 +139,7 @@ def test_planted_anomalies_are_found_in_larger_histories(name):
     lines = lagging(600, 1)
     models, added = PLANTED[name]
     planted = history("\n".join(lines[:300] + added + lines[300:]))
-    assert broken(planted) == models.split()
+    assert list_violated(planted) == models.split()
     for model in models.split():
         (anomaly,) = MODELS[model].check(planted, CheckContext()).anomalies
         assert len(anomaly.ops) <= 2 * len(added)
@@ -147,11 +147,11 @@ def test_planted_anomalies_are_found_in_larger_histories(name):
 
 def test_the_untouched_history_stays_valid():
     recorded = history("\n".join(lagging(600, 1)))
-    assert broken(recorded) == []
+    assert list_violated(recorded) == []
     assert LinearizableRegister().check(recorded, CheckContext(expected="linearizable")).valid is False
 
 
-def test_a_witness_that_is_not_true_is_refused():
+def test_false_witness_is_rejected():
     recorded = history("0 write x 1\n0 write x 2\n1 read x 2\n1 read x 1\n2 write x 3\n2 cas x [3,4]")
     (anomaly,) = SequentialRegister().check(recorded, CheckContext()).anomalies
     quoted = anomaly.witness["operations"]
@@ -171,7 +171,7 @@ def test_a_witness_that_is_not_true_is_refused():
         assert verify_witness(recorded, changed(quoted, model)) and not verify_witness(recorded, changed(quoted[:3], model))
 
 
-def test_a_write_that_explains_a_refusal_may_not_be_left_out():
+def test_witness_may_not_omit_a_write_that_explains_a_failed_cas():
     register = SequentialRegister(register="cas-register", failed_cas="observes")
     refused = "0 write x 1\n0 cas x [1,2] fail"
     (anomaly,) = register.check(history(refused), CheckContext()).anomalies

@@ -5,21 +5,21 @@ import random
 import pytest
 
 from splitbrain.checkers.sequential import SequentialRegister, verify_witness
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_linearizable
 from testkit.checkers import oracle_memory as oracle
-from testkit.checkers.compare_sequential import OF_KIND, compare
+from testkit.checkers.compare_sequential import MODELS_BY_KIND, compare
 
 
 @pytest.mark.parametrize("kind", oracle.KINDS)
-def test_random_histories_are_judged_as_the_definitions_say(kind):
+def test_random_histories_match_the_oracle(kind):
     histories = [oracle.random_history(random.Random(f"{kind} {i}"), kind) for i in range(300)]
     compared = [compare(history, kind) for history in histories]
     for i, one in enumerate(compared):
         assert not one.differences, (kind, i, one.differences, [(op.process, op.type, op.f, op.value) for op in histories[i].ops])
     assert sum(one.crashed for one in compared) >= 0.2 * len(compared)
     assert sum(one.ops for one in compared) >= 6 * len(compared)
-    for model in OF_KIND[kind]:
+    for model in MODELS_BY_KIND[kind]:
         assert sum(one.invalid[model] for one in compared) >= 0.3 * len(compared), model
 
 

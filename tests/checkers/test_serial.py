@@ -5,15 +5,15 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.serial import Serial, verify_witness
-from splitbrain.checkers.serial.certificate import Moment, verify_order
-from splitbrain.checkers.serial.checker import judge
-from splitbrain.checkers.serial.decide import MODELS, decide
+from splitbrain.checkers.serial.certificate import OrderStep, verify_order
+from splitbrain.checkers.serial.checker import check_serial
+from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_serial import tpcc_like, valid_history
 from tests.checkers.serial_examples import history, together
 
@@ -53,7 +53,7 @@ ANOMALIES = [
 
 
 @pytest.mark.parametrize(("texts", "broken", "type_"), ANOMALIES)
-def test_each_anomaly_breaks_its_models_and_has_its_name(texts, broken, type_):
+def test_each_anomaly_has_its_type_and_violates_its_models(texts, broken, type_):
     given = together(*texts)
     for model in MODELS:
         verdict = check(given, model)
@@ -64,7 +64,7 @@ def test_each_anomaly_breaks_its_models_and_has_its_name(texts, broken, type_):
 
 @pytest.mark.parametrize(("texts", "broken", "type_"), ANOMALIES)
 @pytest.mark.parametrize("by_sessions", [False, True])
-def test_planted_in_a_large_valid_history_it_is_found(texts, broken, type_, by_sessions):
+def test_anomaly_planted_in_a_large_history_is_found(texts, broken, type_, by_sessions):
     given = valid_history(7, 400, keys=30, by_sessions=by_sessions)
     assert check(given, "serializable").valid is True
     planted = []
@@ -79,7 +79,7 @@ def test_planted_in_a_large_valid_history_it_is_found(texts, broken, type_, by_s
     assert check(with_anomaly, "snapshot-isolation").valid is ("snapshot-isolation" not in broken)
 
 
-def test_write_skew_is_told_so_that_a_person_can_follow():
+def test_write_skew_message():
     (anomaly,) = check(together(*WRITE_SKEW), "serializable").anomalies
     assert anomaly.message == (
         "T1 = (r x null; r y null; w x 1) by process 0, #0–#2. T2 = (r x null; r y null; w y 2) by process 1, #1–#3. "
@@ -89,7 +89,7 @@ def test_write_skew_is_told_so_that_a_person_can_follow():
     assert anomaly.rules_out[0] == "repeatable-read" and "snapshot-isolation" not in anomaly.rules_out
 
 
-def test_what_is_left_is_said():
+def test_verdict_lists_the_models_that_still_hold():
     verdict = check(together(*WRITE_SKEW), "strict-serializable")
     assert verdict.holds == ["strong-snapshot-isolation"] and verdict.not_models == ["repeatable-read"]
     assert check(together("w x 1", "r x 1"), "snapshot-isolation").holds == ["strict-serializable"]
@@ -105,7 +105,7 @@ def test_sessions_and_real_time_count_where_they_are_promised():
     assert check(other, "strict-serializable").anomalies[0].type == "G-single-item-realtime"
 
 
-def test_real_time_reaches_over_what_happened_between():
+def test_real_time_order_is_transitive():
     one, between = [(0, "invoke", "w x 1"), (0, "ok", "w x 1")], [(1, "invoke", "w y 1"), (1, "ok", "w y 1")]
     late = [(2, "invoke", "r x -"), (2, "ok", "r x -")]
     assert check(history(*one, *between, *late), "strict-serializable").valid is False
@@ -123,19 +123,19 @@ def test_a_crashed_transaction_comes_before_nothing_in_a_file_of_sessions():
     assert check(history(*events, *seen, header={"order": "session"}), "strong-session-serializable").valid is True
 
 
-def test_what_an_order_keeps_beside_what_was_asked_is_said():
+def test_verdict_lists_stronger_models_that_the_order_satisfies():
     stale = [(0, "invoke", "w x 1"), (0, "ok", "w x 1"), (0, "invoke", "r x -"), (0, "ok", "r x -")]
     assert check(history(*stale), "serializable").holds == ["serializable"]
     elsewhere = [(process + (i > 1), type_, text) for i, (process, type_, text) in enumerate(stale)]
     assert check(history(*elsewhere), "serializable").holds == ["strong-session-serializable"]
     txns = read_register_txns(history(*stale))
-    backwards = [Moment(1, True, True), Moment(0, True, True)]
+    backwards = [OrderStep(1, True, True), OrderStep(0, True, True)]
     assert verify_order(txns, backwards, snapshots=False, sessions=False, real_time=False)
     assert not verify_order(txns, backwards, snapshots=False, sessions=True, real_time=False)
     assert not verify_order(txns, backwards, snapshots=False, sessions=False, real_time=True)
 
 
-def test_cycles_that_rest_on_updates_coming_next_break_no_weaker_model():
+def test_cycles_that_assume_no_lost_update_spare_weaker_models():
     # 3 was written after 1 (its writer read q) and before 2 (whose writer read z), and 2's writer read 1: an update was lost. Both cycles
     # are of ww and wr alone, but a model that allows a lost update allows 1, 3, 2.
     given = together("w x 1, w q 1", "r x 1, w x 2, r z 1", "w x 3, w z 1, r q 1")
@@ -144,7 +144,7 @@ def test_cycles_that_rest_on_updates_coming_next_break_no_weaker_model():
     assert "snapshot-isolation" in anomaly.rules_out and "read-committed" not in anomaly.rules_out
 
 
-def test_a_file_of_sessions_says_nothing_about_real_time():
+def test_session_history_ignores_real_time():
     other = history((0, "invoke", "w x 1"), (0, "ok", "w x 1"), (1, "invoke", "r x -"), (1, "ok", "r x -"), header={"order": "session"})
     verdict = check(other, "strict-serializable")
     assert verdict.valid == "unknown" and verdict.reason.startswith("the file has only the order of sessions, which is kept")
@@ -179,19 +179,19 @@ def test_a_crashed_transaction_that_contradicts_itself_did_not_commit():
     assert verdict.valid is False and [anomaly.type for anomaly in verdict.anomalies] == ["internal"]
 
 
-def test_crashed_transactions_that_rest_on_one_that_cannot_be_are_none_themselves():
+def test_crashed_transaction_that_read_from_an_impossible_one_did_not_commit():
     texts = ("r b 1, w c 1", "r z 9, w b 1", "r c 1")
     verdict = check(together(*texts, outcomes=["info", "info", "ok"]), "serializable")
     assert verdict.valid is False and [anomaly.type for anomaly in verdict.anomalies] == ["garbage-read"]
 
 
-def test_a_crashed_transaction_that_fits_nowhere_did_not_commit_if_somebody_else_may_have_been_seen():
+def test_impossible_crashed_transaction_is_dropped_if_another_writer_fits():
     texts = ["w x 1, w y 1", "w x 2, w y 2", "r x 2, r y 1, w z 1", "r z 1", "w z 1"]
     assert check(together(*texts, outcomes=["ok", "ok", "info", "ok", "ok"]), "serializable").valid is True
     assert check(together(*texts[:4], outcomes=["ok", "ok", "info", "ok"]), "serializable").valid is False
 
 
-def test_a_read_whose_other_source_comes_too_late_proves_that_the_crashed_one_committed():
+def test_crashed_writer_committed_if_the_other_writer_is_too_late():
     torn = [(0, "w x 1, w y 1", "ok"), (1, "w x 2, w y 2", "ok"), (2, "r x 2, r y 1, w z 1", "info"), (3, "r z 1", "ok")]
     events = [*((p, "invoke", text) for p, text, _ in torn), *((p, outcome, text) for p, text, outcome in torn)]
     late = [(4, "invoke", "w z 1"), (4, "ok", "w z 1")]
@@ -199,7 +199,7 @@ def test_a_read_whose_other_source_comes_too_late_proves_that_the_crashed_one_co
     assert check(history(*events, *late), "serializable").valid is True
 
 
-def test_reads_that_nothing_explains_are_told_apart():
+def test_unexplained_reads_are_classified():
     found = {
         text: check(together(text, *others, outcomes=["ok", *outcomes]), "serializable").anomalies[0].type
         for text, others, outcomes in [
@@ -212,7 +212,7 @@ def test_reads_that_nothing_explains_are_told_apart():
     assert list(found.values()) == ["internal", "future-read", "G1a", "G1b"]
 
 
-def test_values_written_twice_have_several_readings():
+def test_read_of_a_repeated_value_may_have_either_writer():
     assert check(together("w x 1", "w x 1", "r x 1"), "strict-serializable").valid is True
     # Case 9: a key written, read and written again, and read twice from one writer: no contradiction
     assert check(together("w x 4, r x 4, w x 5", "r x 5, r x 5"), "strict-serializable").valid is True
@@ -235,7 +235,7 @@ def test_values_are_compared_by_type():
     assert check(given, "serializable").anomalies[0].type == "garbage-read"
 
 
-def test_unknown_is_said_with_the_reason():
+def test_unknown_verdict_has_a_reason():
     assert check(together("w x 1"), "serializable").reason == "no transaction that read anything succeeded, so nothing was observed"
     assert "not read-committed" in check(together("w x 1", "r x 1"), "read-committed").reason
     forks = together("r a -, w b 1, w x 1", "w x 2, w y 2", "r x 1, w a 1", "r b -, w y 1", "r y 1, r x 2")
@@ -244,17 +244,17 @@ def test_unknown_is_said_with_the_reason():
         Serial(budget="much")
 
 
-def test_an_order_is_a_proof_only_if_everything_is_right():
+def test_verify_order_rejects_each_kind_of_wrong_order():
     txns = read_register_txns(together("w x 1", "r x 1"))
-    right = [Moment(0, True, True), Moment(1, True, True)]
+    right = [OrderStep(0, True, True), OrderStep(1, True, True)]
     plain = {"snapshots": False, "sessions": False, "real_time": False}
     assert verify_order(txns, right, **plain)
     assert not verify_order(txns, right[::-1], **plain) and not verify_order(txns, right[:1], **plain)
     assert not verify_order(txns, [*right, right[0]], **plain)
-    halves = [Moment(0, True, False), Moment(0, False, True), right[1]]
+    halves = [OrderStep(0, True, False), OrderStep(0, False, True), right[1]]
     assert verify_order(txns, halves, **{**plain, "snapshots": True}) and not verify_order(txns, halves, **plain)
     both = read_register_txns(together("r x -, w x 1", "r x -, w x 2"))
-    overlap = [Moment(0, True, False), Moment(1, True, False), Moment(0, False, True), Moment(1, False, True)]
+    overlap = [OrderStep(0, True, False), OrderStep(1, True, False), OrderStep(0, False, True), OrderStep(1, False, True)]
     assert not verify_order(both, overlap, **{**plain, "snapshots": True})
     failed = read_register_txns(together("w y 1", "r x -", outcomes=["fail", "ok"]))
     assert not verify_order(failed, right, **plain) and verify_order(failed, right[1:], **plain)
@@ -263,10 +263,10 @@ def test_an_order_is_a_proof_only_if_everything_is_right():
 @pytest.mark.parametrize(
     "given", [tpcc_like(3, 200), valid_history(4, 500, keys=3), valid_history(5, 150, values=4)], ids=["tpcc", "hot", "repeated"]
 )
-def test_large_valid_histories(given):
+def test_large_valid_histories_get_a_verified_order(given):
     txns = read_register_txns(given)
     for model in MODELS:
-        decision = decide(txns, model, by_sessions=given.by_sessions)
+        decision = decide_model(txns, model, by_sessions=given.by_sessions)
         assert decision.valid is True
         wanted = MODELS[model]
         assert verify_order(
@@ -288,7 +288,7 @@ def test_snapshots_that_lag_are_snapshot_isolated_and_not_serializable():
 def test_the_same_input_gives_the_same_output():
     given = valid_history(8, 200, keys=8, snapshots=True)
     txns = read_register_txns(given)
-    assert judge(txns, "serializable") == judge(txns, "serializable")
+    assert check_serial(txns, "serializable") == check_serial(txns, "serializable")
 
 
 @pytest.mark.skipif(not CORPORA.is_dir(), reason="no recorded histories here")
@@ -300,7 +300,7 @@ def test_the_same_input_gives_the_same_output():
         ("hengxin+IsoVista/bugs/dgraph_si.txt", False, False),
     ],
 )
-def test_recorded_histories(path, serializable, snapshots):
+def test_recorded_histories_get_the_expected_verdicts(path, serializable, snapshots):
     given = read_history(CORPORA / path)
     assert check(given, "serializable").valid is serializable
     assert check(given, "snapshot-isolation").valid is snapshots

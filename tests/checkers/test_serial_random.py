@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from splitbrain.checkers.serial.checker import judge
+from splitbrain.checkers.serial.checker import check_serial
 from splitbrain.checkers.serial.decide import MODELS
 from splitbrain.checkers.transactions.txns import read_register_txns
 from testkit.checkers import oracle_serial as oracle
@@ -12,7 +12,7 @@ from testkit.checkers.compare_serial import compare
 
 
 @pytest.mark.parametrize(("seed", "road"), [(0, "few"), (1, "many"), (2, "search")])
-def test_random_histories_are_judged_as_the_definitions_say(seed, road):
+def test_checker_agrees_with_oracle_on_random_histories(seed, road):
     histories = [oracle.random_history(random.Random(seed * 10**6 + i)) for i in range(160)]
     compared = [compare(history, road) for history in histories]
     for i, one in enumerate(compared):
@@ -25,10 +25,10 @@ def test_random_histories_are_judged_as_the_definitions_say(seed, road):
     assert len({type_ for one in compared for type_ in one.types}) >= 12
 
 
-def test_the_verdict_says_what_is_broken_and_what_is_left():
+def test_violated_and_holding_models_agree_with_oracle():
     for i in range(60):
         history = oracle.random_history(random.Random(3 * 10**6 + i))
-        truth = oracle.truths(history)
-        verdict = judge(read_register_txns(history), "strict-serializable", by_sessions=history.by_sessions)
+        truth = oracle.check_all_models(history)
+        verdict = check_serial(read_register_txns(history), "strict-serializable", by_sessions=history.by_sessions)
         assert not any(truth.get(model) for model in verdict.not_models)
         assert all(truth.get(model, True) for model in verdict.holds)

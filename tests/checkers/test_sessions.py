@@ -5,10 +5,10 @@ import pytest
 
 from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.sessions import MonotonicReads, MonotonicWrites, ReadYourWrites, Sessions, WritesFollowReads, verify_witness
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from tests.checkers.sequential_examples import history, lagging
 
 CHECKERS = (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)
@@ -16,7 +16,7 @@ SHORT = {"MR": "monotonic-reads", "MW": "monotonic-writes", "RYW": "read-your-wr
 BACKWARDS = "0 write x 1\n0 write x 2\n1 read x 2\n1 read x 1"
 
 
-def broken(recorded, **options):
+def list_violated(recorded, **options):
     """Return the abbreviations of the guarantees that a history violates, verifying each witness."""
     names = []
     for checker in CHECKERS:
@@ -28,7 +28,7 @@ def broken(recorded, **options):
     return names
 
 
-def test_a_reader_that_may_contradict_itself_proves_nothing_about_writers():
+def test_ambiguous_reader_does_not_violate_writes_follow_reads():
     # 1 was written twice: if process 0 read the older one after true, its reads contradict process 1's writes whoever follows what
     text = "1 write x 1\n0 write x 3\n1 read x 3\n1 write x true\n0 read x true\n1 write x 1\n0 read x 1\n0 read x 3"
     verdict = WritesFollowReads().check(history(text), CheckContext())
@@ -57,28 +57,28 @@ def test_a_reader_that_may_contradict_itself_proves_nothing_about_writers():
         ("0 write x 1\n1 write x 2\n2 read x 1\n2 read x 2\n3 read x 2\n3 read x 1", []),  # each reader has an order of its own
     ],
 )
-def test_by_hand(text, expected):
-    assert broken(history(text)) == expected
+def test_small_histories_violate_the_expected_guarantees(text, expected):
+    assert list_violated(history(text)) == expected
 
 
-def test_one_order_for_all_and_real_time():
+def test_one_order_and_realtime_options_find_more_violations():
     fork = history("0 write x 1\n1 write x 2\n2 read x 1\n2 read x 2\n3 read x 2\n3 read x 1")
-    assert broken(fork, one_order=True) == ["MR"]
+    assert list_violated(fork, one_order=True) == ["MR"]
     around = history("0 write x 1\n1 read x 1\n1 write x 2\n4 write x 3\n2 read x 2\n2 read x 3\n3 read x 3\n3 read x 1")
-    assert broken(around) == [] and broken(around, one_order=True) == ["WFR"]
+    assert list_violated(around) == [] and list_violated(around, one_order=True) == ["WFR"]
     stale = history("0 write x 1\n1 write x 2\n2 read x 2\n2 read x 1\n1 read x 1")
-    assert broken(stale) == [] and broken(stale, versions="realtime") == ["MR", "RYW"]
+    assert list_violated(stale) == [] and list_violated(stale, versions="realtime") == ["MR", "RYW"]
 
 
 @pytest.mark.parametrize("seen", [1, 2])
-def test_all_writes_that_were_over_are_older_than_the_next(seen):
+def test_realtime_orders_all_completed_writes_before_the_next(seen):
     both = [(0, "invoke", "write", 1), (1, "invoke", "write", 2), (0, "ok", "write", 1), (1, "ok", "write", 2)]
     late = [(process, type_, f, v) for process, f, v in [(2, "write", 3), (3, "read", 3), (3, "read", seen)] for type_ in ("invoke", "ok")]
     ops = [Op(i, i, process, type_, f, {"key": "x", "value": v}) for i, (process, type_, f, v) in enumerate([*both, *late])]
-    assert broken(History(ops)) == [] and broken(History(ops), versions="realtime") == ["MR"]
+    assert list_violated(History(ops)) == [] and list_violated(History(ops), versions="realtime") == ["MR"]
 
 
-def revised(*lines):
+def history_with_revisions(*lines):
     """Build a history from (process, f, value, revision or None)."""
     ops = []
     for process, f, value, revision in lines:
@@ -87,20 +87,20 @@ def revised(*lines):
     return History(ops)
 
 
-def test_versions_that_the_target_gives():
-    backwards = revised((0, "write", 1, 5), (1, "write", 2, 6), (2, "read", 2, 6), (2, "read", 1, 5), (1, "read", 1, 5))
-    assert broken(backwards) == [] and broken(backwards, versions="ext") == ["MR", "RYW"]
-    twice = revised((0, "write", 1, 5), (0, "write", 1, 7), (1, "read", 1, 7), (1, "read", 1, 5))  # one value, two versions
-    assert MonotonicReads().check(twice, CheckContext()).valid == "unknown" and broken(twice, versions="ext") == ["MR"]
-    turned = revised((0, "write", 1, 9), (0, "write", 2, 5), (1, "read", 2, 5), (1, "read", 1, 9))
-    assert broken(turned, versions="ext") == ["MW"]
-    older = revised((0, "write", 1, 9), (0, "write", 2, 5), (0, "read", 3, 7), (1, "write", 3, 7))
-    assert broken(older, versions="ext") == ["MW", "RYW"]  # the newest of its own writes counts
-    follows = revised((0, "write", 1, 9), (1, "read", 1, 9), (1, "write", 2, 5), (2, "read", 2, 5), (2, "read", 1, 9))
-    assert broken(follows, versions="ext") == ["WFR"]
+def test_revisions_from_the_target_order_the_versions():
+    backwards = history_with_revisions((0, "write", 1, 5), (1, "write", 2, 6), (2, "read", 2, 6), (2, "read", 1, 5), (1, "read", 1, 5))
+    assert list_violated(backwards) == [] and list_violated(backwards, versions="ext") == ["MR", "RYW"]
+    twice = history_with_revisions((0, "write", 1, 5), (0, "write", 1, 7), (1, "read", 1, 7), (1, "read", 1, 5))  # one value, two versions
+    assert MonotonicReads().check(twice, CheckContext()).valid == "unknown" and list_violated(twice, versions="ext") == ["MR"]
+    turned = history_with_revisions((0, "write", 1, 9), (0, "write", 2, 5), (1, "read", 2, 5), (1, "read", 1, 9))
+    assert list_violated(turned, versions="ext") == ["MW"]
+    older = history_with_revisions((0, "write", 1, 9), (0, "write", 2, 5), (0, "read", 3, 7), (1, "write", 3, 7))
+    assert list_violated(older, versions="ext") == ["MW", "RYW"]  # the newest of its own writes counts
+    follows = history_with_revisions((0, "write", 1, 9), (1, "read", 1, 9), (1, "write", 2, 5), (2, "read", 2, 5), (2, "read", 1, 9))
+    assert list_violated(follows, versions="ext") == ["WFR"]
 
 
-def test_unknown_and_garbage():
+def test_unobserved_or_ambiguous_is_unknown_and_garbage_is_invalid():
     idle = MonotonicReads().check(history("0 write x 1\n1 read x 1"), CheckContext())
     assert idle.valid == "unknown" and "nothing was observed" in idle.reason
     unsure = MonotonicReads().check(history("0 write x 1\n1 write x 1\n2 read x 1\n2 read x 1"), CheckContext())
@@ -113,7 +113,7 @@ def test_unknown_and_garbage():
         Sessions(versions="clock")
 
 
-def test_all_together_name_what_is_broken_and_what_holds():
+def test_sessions_checker_reports_violated_and_holding_models():
     verdict = Sessions().check(history(BACKWARDS), CheckContext())
     assert list(verdict.counts) == ["monotonic-reads", "monotonic-writes"] and verdict.not_models == ["monotonic-reads", "monotonic-writes"]
     assert "both look alike" in verdict.anomalies[0].message
@@ -129,7 +129,7 @@ def test_all_together_name_what_is_broken_and_what_holds():
     assert "--as register" in Sessions().check(good, CheckContext(expected="sequential")).reason
 
 
-def test_by_way_of_the_register_checker_with_its_options():
+def test_register_checker_passes_on_session_options():
     stale = history("0 write x 1\n1 write x 2\n2 read x 2\n2 read x 1")
     context = CheckContext(expected="monotonic-reads")
     assert LinearizableRegister().check(stale, context).valid is True
@@ -150,10 +150,10 @@ def test_by_way_of_the_register_checker_with_its_options():
 )
 def test_planted_anomalies_are_found_in_larger_histories(added, expected):
     lines = lagging(1000, 2)
-    assert broken(history("\n".join(lines[:500] + added + lines[500:]))) == expected
+    assert list_violated(history("\n".join(lines[:500] + added + lines[500:]))) == expected
 
 
-def test_a_witness_that_is_not_true_is_refused():
+def test_false_witness_is_rejected():
     recorded = history(BACKWARDS)
     (anomaly,) = MonotonicReads().check(recorded, CheckContext()).anomalies
     circle = anomaly.witness["circle"]
@@ -170,7 +170,7 @@ def test_a_witness_that_is_not_true_is_refused():
             assert not verify_witness(recorded, changed([*circle[:i], {**edge, **wrong}, *circle[i + 1 :]])), (edge, wrong)
 
 
-def test_a_circle_of_what_others_saw_or_saw_before_proves_nothing():
+def test_witness_with_reads_of_other_processes_or_order_is_rejected():
     session = {"rule": "session", "older": {"value": 1}, "newer": {"value": 2}, "ops": [0, 2]}
 
     def proved(reads, ops):
@@ -186,7 +186,7 @@ def test_a_circle_of_what_others_saw_or_saw_before_proves_nothing():
     assert not proved("1 read x 2\n1 read x 2", [4, 6])
 
 
-def test_readers_that_only_together_make_a_circle_prove_nothing_of_each():
+def test_cycle_across_readers_is_a_witness_only_with_one_order():
     fork = history("0 write x 1\n1 write x 2\n2 read x 1\n2 read x 2\n3 read x 2\n3 read x 1")
     (anomaly,) = MonotonicReads(one_order=True).check(fork, CheckContext()).anomalies
     alone = msgspec.structs.replace(anomaly, witness={**anomaly.witness, "one_order": False})

@@ -5,12 +5,12 @@ import random
 import pytest
 
 from testkit.checkers import oracle_memory
-from testkit.checkers.compare_sessions import KINDS, WAYS, compare
+from testkit.checkers.compare_sessions import KINDS, OPTION_SETS, compare
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("way", WAYS, ids=lambda way: "-".join(map(str, way.values())))
-def test_random_histories_are_judged_as_the_definitions_say(kind, way):
+@pytest.mark.parametrize("way", OPTION_SETS, ids=lambda way: "-".join(map(str, way.values())))
+def test_random_histories_match_the_oracle(kind, way):
     histories = [oracle_memory.random_history(random.Random(f"sessions {kind} {i}"), kind) for i in range(150)]
     compared = [compare(history, kind, way) for history in histories]
     for i, one in enumerate(compared):

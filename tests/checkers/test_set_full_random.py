@@ -10,7 +10,7 @@ from testkit.checkers.compare_set_full import compare
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_random_histories_are_judged_as_the_definitions_say(seed):
+def test_random_histories_match_the_oracle(seed):
     pairs = [oracle.random_history(random.Random(seed * 10**6 + i)) for i in range(500)]
     compared = [compare(history, context) for history, context in pairs]
     for i, one in enumerate(compared):

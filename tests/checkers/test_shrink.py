@@ -8,16 +8,16 @@ from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.shrink import objects, transactions
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.checker_spec import CheckerSpec
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.case import Budget, Case, Question
-from splitbrain.harness.judge.shrink import shrink
-from splitbrain.harness.op import Op
+from splitbrain.harness.check.case import Budget, Case, CheckRequest
+from splitbrain.harness.check.shrink import shrink
+from splitbrain.harness.core.op import Op
 from testkit.checkers import oracle_linearizable, oracle_list_append, oracle_set_full
 from testkit.checkers.histories_list_append import valid_history
-from tests.checkers.lines_purpose import history as written
+from tests.checkers.history_lines import history as written
 
 OBJECT, TXN = CheckContext(expected="linearizable"), CheckContext(expected="strict-serializable")
 
@@ -25,23 +25,23 @@ OBJECT, TXN = CheckContext(expected="linearizable"), CheckContext(expected="stri
 def registers(seed, kind):
     observes = kind == "observing-cas"
     checker = LinearizableRegister(model="kv" if kind == "kv" else "cas-register", failed_cas="observes" if observes else "nothing")
-    return oracle_linearizable.random_history(random.Random(seed), kind), checker, OBJECT, objects.of_registers
+    return oracle_linearizable.random_history(random.Random(seed), kind), checker, OBJECT, objects.split_registers
 
 
 def lists(seed, kind):
-    return oracle_list_append.random_history(random.Random(seed)), ListAppend(), TXN, transactions.of_lists
+    return oracle_list_append.random_history(random.Random(seed)), ListAppend(), TXN, transactions.split_list_txns
 
 
 def sets(seed, kind):
     history, context = oracle_set_full.random_history(random.Random(seed))
-    return history, SetFull(), context, objects.of_elements
+    return history, SetFull(), context, objects.split_by_element
 
 
 FAMILIES = [*((registers, kind) for kind in oracle_linearizable.KINDS), (lists, ""), (sets, "")]
 
 
 @pytest.mark.parametrize(("make", "kind"), FAMILIES, ids=lambda value: getattr(value, "__name__", value))
-def test_what_remains_of_a_valid_history_is_valid(make, kind):
+def test_valid_history_stays_valid_when_parts_are_dropped(make, kind):
     """Otherwise an anomaly in the shrunk history would show nothing about the whole."""
     asked = 0
     for seed in range(700):
@@ -67,7 +67,7 @@ def case_of(history, name, context):
 
 
 @pytest.mark.parametrize(("make", "name"), [(registers, "linearizable-register"), (lists, "list-append"), (sets, "set-full")])
-def test_nothing_more_can_be_left_out(make, name):
+def test_shrunk_history_is_minimal(make, name):
     """Without any one part, and those that need it, the anomaly disappears."""
     shown = 0
     for seed in range(150):
@@ -76,7 +76,7 @@ def test_nothing_more_can_be_left_out(make, name):
         if verdict.valid is not False or (make is registers and seed % 3):
             continue
         type_ = verdict.anomalies[0].type
-        shrunk = shrink(case_of(history, name, context), verdict.anomalies[0], Question())
+        shrunk = shrink(case_of(history, name, context), verdict.anomalies[0], CheckRequest())
         assert len(shrunk.history) <= len(history)
         assert type_ in checker.check(shrunk.history, context).counts
         parts = divide(shrunk.history, True)
@@ -90,7 +90,7 @@ def test_nothing_more_can_be_left_out(make, name):
     assert shown >= 5
 
 
-def test_one_stale_read_among_thousands():
+def test_one_stale_read_among_thousands_shrinks_to_a_few_ops():
     """A strictly serializable history of 3,000 transactions and one that reads an old version."""
     history = History(valid_history(3000, seed=3).ops)
     index = len(history)
@@ -102,19 +102,19 @@ def test_one_stale_read_among_thousands():
     ]
     history = History([*history.ops, *stale])
     verdict = ListAppend().check(history, TXN)
-    shrunk = shrink(case_of(history, "list-append", TXN), verdict.anomalies[0], Question())
+    shrunk = shrink(case_of(history, "list-append", TXN), verdict.anomalies[0], CheckRequest())
     assert f == "r" and len(shrunk.history) <= 6
 
 
-def test_what_cannot_be_shrunk_says_so():
+def test_checker_without_shrinking_is_a_usage_error():
     ops = [Op(0, 0, 0, "invoke", "read", None), Op(1, 1, 0, "ok", "read", 5)]
     case = Case("h", History(ops), [CheckerSpec("stats")], OBJECT)
     anomaly = LinearizableRegister().check(History(ops), OBJECT).anomalies[0]
     with pytest.raises(UsageError, match="do not support shrinking"):
-        shrink(case, anomaly, Question(budget=Budget(10, 500)))
+        shrink(case, anomaly, CheckRequest(budget=Budget(10, 500)))
 
 
-def test_a_get_goes_with_the_put_of_what_it_got():
+def test_get_is_dropped_with_the_put_that_it_read():
     """Otherwise the get would return a value that nobody put."""
-    parts = objects.of_registers(written("0 invoke put 1", "0 ok put 1", "0 invoke get", "0 ok get 1"), False)
+    parts = objects.split_registers(written("0 invoke put 1", "0 ok put 1", "0 invoke get", "0 ok get 1"), False)
     assert parts.with_needing({0}) == {0, 1}

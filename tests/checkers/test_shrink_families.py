@@ -4,9 +4,9 @@ import random
 
 import pytest
 
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.registry import find, names
-from testkit.checkers import purpose
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.registry import find, list_registered
+from testkit.checkers import special_purpose
 from testkit.checkers.histories_agreement import object_history, txn_history
 
 TXN_MODELS = ["strict-serializable", "serializable", "snapshot-isolation", "read-atomic", "read-committed"]
@@ -19,13 +19,13 @@ MEMORY = {
     "read-your-writes": "read-your-writes",
     "writes-follow-reads": "writes-follow-reads",
 }
-ELSEWHERE = {"linearizable-register", "list-append", "set-full"}  # test_shrink.py
-ALIKE = {"sessions", "staleness"}  # they use the same parts as the session guarantees
+TESTED_ELSEWHERE = {"linearizable-register", "list-append", "set-full"}  # test_shrink.py
+SAME_PARTS = {"sessions", "staleness"}  # they use the same parts as the session guarantees
 
 
 def of_purpose(name):
     def make(seed):
-        history, context, options = purpose.case(name.replace("-", "_")).random_history(random.Random(seed))
+        history, context, options = special_purpose.case(name.replace("-", "_")).random_history(random.Random(seed))
         return history, context, options
 
     return make
@@ -48,7 +48,7 @@ def of_general(object_):
 
 
 CASES = [
-    *((name.replace("_", "-"), of_purpose(name), name) for name in purpose.CASES),
+    *((name.replace("_", "-"), of_purpose(name), name) for name in special_purpose.CASES),
     *((name, of_object(name, unique), f"{name}-{unique}") for name in ("queue", "stack", "priority-queue") for unique in (True, False)),
     *((name, of_memory(model), name) for name, model in MEMORY.items()),
     *(("rw-register", of_txns(model), f"rw-{model}") for model in TXN_MODELS),
@@ -59,7 +59,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("name", "make"), [case[:2] for case in CASES], ids=[case[2] for case in CASES])
-def test_what_remains_of_a_valid_history_is_valid(name, make):
+def test_valid_history_stays_valid_when_parts_are_dropped(name, make):
     divide, asked = find("parts", name), 0
     for seed in range(160):
         history, context, options = make(seed)
@@ -81,5 +81,5 @@ def test_what_remains_of_a_valid_history_is_valid(name, make):
 
 
 def test_every_checker_whose_histories_can_be_shrunk_is_tried():
-    tried = {case[0] for case in CASES} | ELSEWHERE | ALIKE
-    assert set(names("parts")) - tried == {"set-object"}
+    tried = {case[0] for case in CASES} | TESTED_ELSEWHERE | SAME_PARTS
+    assert set(list_registered("parts")) - tried == {"set-object"}

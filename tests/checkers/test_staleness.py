@@ -6,11 +6,11 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.staleness import Staleness, verify_witness
-from splitbrain.checkers.staleness.story import staleness_text
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import UsageError
+from splitbrain.checkers.staleness.report import format_staleness
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from testkit.checkers import oracle_memory, oracle_staleness
 from testkit.checkers.compare_staleness import check, compare
 
@@ -47,7 +47,7 @@ def test_versions_and_seconds_behind_are_counted_from_acknowledgements():
     ("options", "valid"),
     [({"max_versions": 1}, False), ({"max_versions": 2}, True), ({"max_seconds": 2.5}, False), ({"max_seconds": 3}, True)],
 )
-def test_bounds(options, valid):
+def test_max_versions_and_max_seconds_decide_the_verdict(options, valid):
     recorded = history(TWO_BEHIND, step=1_000_000_000)
     verdict = check(recorded, **options)
     assert verdict.valid is valid
@@ -57,7 +57,7 @@ def test_bounds(options, valid):
         assert "at least 2 newer versions had been acknowledged, the first 3.000 s before it began" in anomaly.message
 
 
-def test_overlapping_writes_leave_a_bound_open():
+def test_overlapping_writes_can_make_a_bound_unknown():
     recorded = history("0 invoke write 1\n1 invoke write 2\n0 ok write 1\n1 ok write 2\n2 invoke read null\n2 ok read 1")
     assert check(recorded).facts["worst"][0]["versions"] == [0, 1]
     verdict = check(recorded, max_versions=0)
@@ -65,7 +65,7 @@ def test_overlapping_writes_leave_a_bound_open():
     assert check(recorded, max_versions=1).valid is True
 
 
-def test_what_cannot_be_measured():
+def test_unmeasurable_reads_give_unknown_or_garbage_read():
     assert check(history("0 invoke write 1\n0 ok write 1")).valid == "unknown"
     twice = history(
         "0 invoke write 1\n0 ok write 1\n0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 ok read 1\n1 invoke read null\n1 ok read 1"
@@ -83,7 +83,7 @@ def test_what_cannot_be_measured():
         Staleness(max_versions=-1)
 
 
-def test_a_witness_that_is_not_true_is_refused():
+def test_false_witness_is_rejected():
     recorded = history(TWO_BEHIND, step=1_000_000_000)
     (anomaly,) = check(recorded, max_versions=1).anomalies
     for wrong in ({"versions": [1, 2]}, {"value": 2}, {"op": 0}, {"max_versions": 2}):
@@ -102,9 +102,9 @@ def test_random_histories_are_measured_as_the_definition_says(kind):
     assert invalid >= 0.3 * 400 and crashed >= 0.2 * 400 and ops >= 6 * 400
 
 
-def test_one_version_is_said_as_one():
+def test_message_uses_the_singular_for_one_version():
     from splitbrain.harness.history.history import History
-    from splitbrain.harness.op import Op
+    from splitbrain.harness.core.op import Op
 
     lines = [(0, "write", 1, 1), (0, "write", 2, 2), (1, "read", None, 1)]
     ops = [
@@ -143,12 +143,12 @@ def with_faults(recorded, rng):
     return History(ops), spans
 
 
-def test_the_distribution_is_that_of_the_single_reads():
+def test_distribution_matches_the_individual_reads():
     stale = overlapping = 0
     for i in range(300):
         rng = random.Random(f"distribution {i}")
         recorded, spans = with_faults(oracle_memory.random_history(rng, "unique"), rng)
-        expected = {at: row for at, row in oracle_staleness.figures(recorded).items() if isinstance(row, tuple)}
+        expected = {at: row for at, row in oracle_staleness.measure_by_definition(recorded).items() if isinstance(row, tuple)}
         facts = check(recorded).facts
         groups = {}
         for at in expected:
@@ -169,14 +169,14 @@ def test_the_distribution_is_that_of_the_single_reads():
     assert stale > 60 and overlapping > 30
 
 
-def test_a_distribution_is_told_in_words_and_drawn():
+def test_distribution_is_formatted_as_text_and_histogram():
     recorded = history(TWO_BEHIND + "1 invoke read null\n1 ok read 3\n", step=1_000_000_000)
-    report = staleness_text(check(recorded).facts, in_full=True)
+    report = format_staleness(check(recorded).facts, in_full=True)
     assert report[:2] == [
         "staleness: 1 of 2 reads behind (50 %); all within 2 versions; all within 3 s",
         "  on n1: 1 of 2 reads behind (50 %); all within 2 versions; all within 3 s",
     ]
     assert [line.split() for line in report[4:7]] == [["0", "█" * 40, "1"], ["1", "0"], ["2", "█" * 40, "1"]]
-    assert staleness_text(check(history("0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 ok read 1")).facts, in_full=True) == [
+    assert format_staleness(check(history("0 invoke write 1\n0 ok write 1\n0 invoke read null\n0 ok read 1")).facts, in_full=True) == [
         "staleness: none of 1 read was certainly behind"
     ]

@@ -7,10 +7,10 @@ from splitbrain.checkers.models import model_named
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.registry import find, list_registered
 
 
 def history(*ended):
@@ -48,7 +48,7 @@ def test_the_reason_of_an_f_that_never_succeeded_names_its_count_and_an_error():
     assert "no error was recorded" in Stats().check(history(("cas", None, None)), CheckContext(is_run=True)).reason
 
 
-def test_each_node_that_did_not_recover_is_an_anomaly_with_its_words():
+def test_each_unrecovered_node_is_an_anomaly_with_its_error():
     events = [{"event": "not-recovered", "node": f"n{n}", "waited_s": 12.5, "says": "refused", "time": n} for n in (1, 2)]
     verdict = NotRecovered().check(History([]), CheckContext(events=[*events, {"event": "phase", "phase": "final", "time": 3}]))
     assert (verdict.valid, verdict.counts) == (False, {"not-recovered": 2})
@@ -60,7 +60,7 @@ def healed(outcome, value, error=None):
     return History([Op(0, 0, "nemesis", "invoke", "heal", {"of": "all"}), Op(1, 1, "nemesis", outcome, "heal", value, error)])
 
 
-def test_nobody_came_back_by_absence():
+def test_run_without_a_final_heal_is_unknown():
     """A run that was killed before its end, or whose heal was abandoned, never checked whether its nodes serve again."""
     asked = {"of": "all", "not_recovered": []}
     run = CheckContext(is_run=True)
@@ -74,7 +74,7 @@ def test_nobody_came_back_by_absence():
     assert (left.valid, left.reason) == ("unknown", "not all faults could be healed: n1 is killed")
 
 
-def test_a_node_that_we_left_broken_is_no_finding_and_one_that_ended_by_itself_is():
+def test_node_left_broken_by_the_harness_is_not_an_anomaly():
     """If the fault agent was lost, or Docker refused to start the container, a node that is down says nothing about the system."""
     lost = {"event": "not-recovered", "node": "n1", "waited_s": 9.0, "says": "refused", "time": 9}
 
@@ -103,7 +103,7 @@ def test_every_exit_is_counted_and_eight_are_shown():
 
 
 @pytest.mark.parametrize("name", sorted(MODELS))
-def test_every_name_of_as_builds_its_checkers_from_its_options(name):
+def test_every_model_builds_its_checkers(name):
     assert MODELS[name].consistency == "" or model_named(MODELS[name].consistency)  # "": it measures, or says what holds
     assert MODELS[name].checkers
     for spec in MODELS[name].checkers:
@@ -111,8 +111,8 @@ def test_every_name_of_as_builds_its_checkers_from_its_options(name):
         assert checker.name == spec.name
 
 
-@pytest.mark.parametrize("name", names("checkers"))
-def test_a_registered_checker_has_the_name_by_which_it_is_found_and_judges_an_empty_history(name):
+@pytest.mark.parametrize("name", list_registered("checkers"))
+def test_registered_checker_has_its_name_and_accepts_an_empty_history(name):
     checker = find("checkers", name)()
     assert checker.name == name
     verdict = checker.check(History([]), CheckContext())

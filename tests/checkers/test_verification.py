@@ -7,19 +7,19 @@ import msgspec
 import pytest
 
 import splitbrain
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import TooManyOrders
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge import verify
-from splitbrain.harness.judge.verify import UNVERIFIED, check_and_verify
-from splitbrain.harness.op import Op
-from splitbrain.harness.registry import find
-from splitbrain.harness.verdict import Anomaly, Verdict
-from testkit.checkers import histories_list_append, histories_sessions, purpose
+from splitbrain.harness.check import verify
+from splitbrain.harness.check.verify import UNVERIFIED, check_and_verify
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from testkit.checkers import histories_list_append, histories_sessions, special_purpose
 from tests.harness import runs
 
-OUR_BUG = "the independent verifier rejected its witness"
+REJECTED_REASON = "the independent verifier rejected its witness"
 
 
 def record(rng, count, ask, answer, clients=4, crash=0.05):
@@ -143,7 +143,7 @@ CASES = [  # checker, its options, the expected model; the history and its optio
 def assert_confirmed(checker, history, context):
     """Assert that verification leaves the checker's verdict unchanged. Return the number of witnesses."""
     verdict = check_and_verify(checker, history, context)
-    assert OUR_BUG not in verdict.reason, verdict.reason
+    assert REJECTED_REASON not in verdict.reason, verdict.reason
     assert verdict == checker.check(history, context)
     return len(verdict.anomalies)
 
@@ -154,10 +154,10 @@ def test_true_witnesses_pass_under_every_option(name, options, expected, make, s
     assert sum(assert_confirmed(checker, make(random.Random(seed), 25, **shape), context) for seed in range(100, 120)) > 0
 
 
-@pytest.mark.parametrize("name", purpose.CASES)
+@pytest.mark.parametrize("name", special_purpose.CASES)
 def test_true_witnesses_of_special_checkers_pass(name):
-    made = [purpose.case(name).random_history(random.Random(seed)) for seed in range(150)]
-    assert sum(assert_confirmed(purpose.case(name).CHECKER(**options), history, context) for history, context, options in made) > 0
+    made = [special_purpose.case(name).random_history(random.Random(seed)) for seed in range(150)]
+    assert sum(assert_confirmed(special_purpose.case(name).CHECKER(**options), history, context) for history, context, options in made) > 0
 
 
 def plant(monkeypatch, name, invalid):
@@ -182,17 +182,17 @@ def test_a_false_witness_gives_unknown_and_is_not_shown(monkeypatch, name, model
     plant(monkeypatch, name, make(random.Random(1), 60, wrong=0.5, **shape))
     results = splitbrain.check(make(random.Random(1), 60, wrong=0.0, **shape).ops, as_=model).results
     assert (results.valid, results.exit_code, results.anomalies, results.counts) == ("unknown", 2, [], {})
-    assert OUR_BUG in results.reason and "a bug in Splitbrain" in results.reason
+    assert REJECTED_REASON in results.reason and "a bug in Splitbrain" in results.reason
 
 
-@pytest.mark.parametrize("name", purpose.CASES)
+@pytest.mark.parametrize("name", special_purpose.CASES)
 def test_special_checkers_witnesses_are_rejected_on_a_history_without_their_ops(monkeypatch, name):
-    case = purpose.case(name)
+    case = special_purpose.case(name)
     made = (case.random_history(random.Random(seed)) for seed in range(500))
     history, context, options = next(one for one in made if case.CHECKER(**one[2]).check(*one[:2]).valid is False)
     verdict = case.CHECKER(**options).check(history, context)
     monkeypatch.setattr(case.CHECKER, "check", lambda *_: verdict)
-    assert OUR_BUG in check_and_verify(case.CHECKER(**options), History([]), context).reason
+    assert REJECTED_REASON in check_and_verify(case.CHECKER(**options), History([]), context).reason
 
 
 def test_an_omitted_write_refutes_a_witness_whose_quoted_ops_are_all_there(monkeypatch):
@@ -201,7 +201,7 @@ def test_an_omitted_write_refutes_a_witness_whose_quoted_ops_are_all_there(monke
         return History([Op(index, index, 0, type_, "txn", value) for index, (type_, value) in enumerate(steps)])
 
     plant(monkeypatch, "rw-register", history(6))
-    assert OUR_BUG in check_and_verify(find("checkers", "rw-register")(), history(7), CheckContext()).reason
+    assert REJECTED_REASON in check_and_verify(find("checkers", "rw-register")(), history(7), CheckContext()).reason
 
 
 def write(path, history):
@@ -225,7 +225,7 @@ def test_a_large_history_is_verified_without_decoding_it(tmp_path, monkeypatch, 
     assert history.ops.all is None
     plant(monkeypatch, name, history)
     valid = read_history(write(tmp_path / "valid.jsonl", LARGE[name](0.0)))
-    assert OUR_BUG in check_and_verify(find("checkers", name)(), valid, CheckContext()).reason
+    assert REJECTED_REASON in check_and_verify(find("checkers", name)(), valid, CheckContext()).reason
 
 
 @pytest.mark.slow
@@ -243,7 +243,7 @@ def test_large_sessions_are_verified_without_decoding_them(tmp_path):
 
 @pytest.mark.slow
 def test_a_long_runs_set_is_verified_without_decoding_it(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.history.formats.jsonl.LONG_RUN", 1)
+    monkeypatch.setattr("splitbrain.harness.history.formats.jsonl.MIN_LONG_RUN_BYTES", 1)
     added = [(type_, "add", number) for number in range(20_000) for type_ in ("invoke", "ok")]
     reads = [step for first in (3, 2) for step in (("invoke", "read", None), ("ok", "read", list(range(first, 20_000))))]
     path = write(tmp_path / "history.jsonl", History([Op(at, at, 0, *step, node="n1") for at, step in enumerate(added + reads)]))
@@ -263,7 +263,7 @@ def test_a_failed_writer_is_still_named_in_large_sessions(tmp_path):
 
 
 REJECTING = """
-import splitbrain.checkers.linearizable.witness as witness
+import splitbrain.checkers.linearizable.verifier as witness
 witness.verify_witness = lambda history, anomaly: False
 """
 
@@ -273,10 +273,10 @@ def test_no_command_shows_a_rejected_witness(tmp_path, words):
     (tmp_path / "sitecustomize.py").write_text(REJECTING)
     path = write(tmp_path / "stale.jsonl", registers(random.Random(1), 30, wrong=0.5))
     done = runs.splitbrain(*words, path, env={"PYTHONPATH": str(tmp_path)})
-    assert done.returncode == 2 and OUR_BUG in " ".join((done.stdout + done.stderr).split()) and "INVALID" not in done.stdout
+    assert done.returncode == 2 and REJECTED_REASON in " ".join((done.stdout + done.stderr).split()) and "INVALID" not in done.stdout
 
 
-OWN = """
+USER_CHECKER = """
 import splitbrain as sb
 
 class Odd(sb.Invariant):
@@ -292,7 +292,7 @@ def verify_witness(history, anomaly):
 
 @pytest.mark.parametrize(("value", "code"), [(3, 1), (4, 2)])
 def test_a_users_checker_may_have_a_verifier(tmp_path, value, code):
-    (tmp_path / "odd.py").write_text(OWN)
+    (tmp_path / "odd.py").write_text(USER_CHECKER)
     path = write(tmp_path / "h.jsonl", History([Op(0, 0, 0, "invoke", "read"), Op(1, 1, 0, "ok", "read", value)]))
     done = runs.splitbrain("check", path, "--as", f"{tmp_path}/odd.py:Odd", "--json")
     assert done.returncode == code
@@ -309,9 +309,9 @@ def giving_up(history, anomaly):
 
 
 @pytest.mark.parametrize("verifier", [never_ending, giving_up])
-def test_a_witness_that_the_verifier_cannot_decide_says_so(monkeypatch, verifier):
+def test_undecidable_witness_is_marked_unverified(monkeypatch, verifier):
     monkeypatch.setattr(verify, "LIMIT_S", 0.05)
-    monkeypatch.setattr("splitbrain.checkers.linearizable.witness.verify_witness", verifier)
+    monkeypatch.setattr("splitbrain.checkers.linearizable.verifier.verify_witness", verifier)
     verdict = check_and_verify(find("checkers", "linearizable-register")(), registers(random.Random(1), 30, wrong=0.5), CheckContext())
     assert verdict.valid is False and all(anomaly.message.endswith(UNVERIFIED) for anomaly in verdict.anomalies)
 

@@ -3,13 +3,13 @@
 import pytest
 
 from splitbrain.checkers.watch import Watch, verify_witness
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 
-class Ops:
+class HistoryBuilder:
     """Builds a history, op after op."""
 
     def __init__(self):
@@ -48,35 +48,35 @@ def judge(ops, expected="linearizable"):
     return verdict
 
 
-def three():
-    return Ops().put("a", 1, 1).put("a", 2, 2).delete("a", 3)
+def three_writes():
+    return HistoryBuilder().put("a", 1, 1).put("a", 2, 2).delete("a", 3)
 
 
-ALL = (event(1, "a", 1, prev=None, create=True), event(2, "a", 2, prev=1, create=False), event(3, "a", kind="delete", prev=2))
+ALL_EVENTS = (event(1, "a", 1, prev=None, create=True), event(2, "a", 2, prev=1, create=False), event(3, "a", kind="delete", prev=2))
 
 
-def test_a_stream_of_all_that_happened_is_valid_and_its_end_proves_nothing():
-    assert judge(three().watch(*ALL)).valid is True
-    assert judge(three().watch(*ALL[:1])).valid is True
-    assert judge(three().watch(*ALL[1:], start=1)).valid is True
-    assert judge(three().watch(*ALL, {"progress": 3})).valid is True
-    verdict = judge(three().watch(*ALL[:2], outcome="info"))
+def test_complete_or_truncated_stream_is_valid():
+    assert judge(three_writes().watch(*ALL_EVENTS)).valid is True
+    assert judge(three_writes().watch(*ALL_EVENTS[:1])).valid is True
+    assert judge(three_writes().watch(*ALL_EVENTS[1:], start=1)).valid is True
+    assert judge(three_writes().watch(*ALL_EVENTS, {"progress": 3})).valid is True
+    verdict = judge(three_writes().watch(*ALL_EVENTS[:2], outcome="info"))
     assert verdict.facts == {"streams": 1, "events": 2, "marks": 0, "writes": 3, "unplaced": 0, "revisions": 3}
-    assert judge(three().watch()).valid == "unknown"
+    assert judge(three_writes().watch()).valid == "unknown"
 
 
 @pytest.mark.parametrize(("deliveries", "asked", "type_", "message"), [
-    ([ALL[1], ALL[0], ALL[2]], {}, "watch-unordered", "watch #6 delivered put a 1 at revision 1 after revision 2"),
-    ([ALL[0], ALL[0]], {}, "watch-duplicate", "watch #6 delivered put a 1 at revision 1 twice"),
-    ([ALL[0], ALL[2]], {}, "watch-gap",
+    ([ALL_EVENTS[1], ALL_EVENTS[0], ALL_EVENTS[2]], {}, "watch-unordered", "watch #6 delivered put a 1 at revision 1 after revision 2"),
+    ([ALL_EVENTS[0], ALL_EVENTS[0]], {}, "watch-duplicate", "watch #6 delivered put a 1 at revision 1 twice"),
+    ([ALL_EVENTS[0], ALL_EVENTS[2]], {}, "watch-gap",
      "watch #6 (from revision 0) never delivered put a 2 at revision 2 (#2), though it delivered revision 3"),
-    ([ALL[2]], {"start": 1}, "watch-resume",
+    ([ALL_EVENTS[2]], {"start": 1}, "watch-resume",
      "watch #6 (from revision 1) never delivered put a 2 at revision 2 (#2), though it delivered revision 3"),
-    ([ALL[0], ALL[1]], {"start": 1}, "watch-resume",
+    ([ALL_EVENTS[0], ALL_EVENTS[1]], {"start": 1}, "watch-resume",
      "watch #6 delivered put a 1 at revision 1, but it was asked for revisions after 1"),
-    ([{"progress": 2}, ALL[0], ALL[1]], {"start": 1}, "watch-bookmark",
+    ([{"progress": 2}, ALL_EVENTS[0], ALL_EVENTS[1]], {"start": 1}, "watch-bookmark",
      "watch #6 delivered put a 1 at revision 1 after a progress mark at 2"),
-    ([ALL[0], {"progress": 2}], {}, "watch-bookmark",
+    ([ALL_EVENTS[0], {"progress": 2}], {}, "watch-bookmark",
      "watch #6 (from revision 0) never delivered put a 2 at revision 2 (#2), though a progress mark said that all up to there had come"),
     ([event(1, "a", 1), event(2, "a", 2, prev=7)], {}, "watch-prev",
      "watch #6 delivered put a 2 at revision 2 with the previous value 7, but it was 1"),
@@ -84,116 +84,116 @@ def test_a_stream_of_all_that_happened_is_valid_and_its_end_proves_nothing():
      "watch #6 delivered put a 1 at revision 1 as no creation, but before it the key held nothing"),
     ([event(1, "a", 1), event(2, "a", 2, create=True)], {}, "watch-create",
      "watch #6 delivered put a 2 at revision 2 as a creation, but before it the key held 1"),
-    ([ALL[0]], {"key": "b"}, "watch-filter", "watch #6 delivered put a 1 at revision 1, which it was not asked for"),
-    ([ALL[0]], {"prefix": "x/"}, "watch-filter", "watch #6 delivered put a 1 at revision 1, which it was not asked for"),
-    ([ALL[2]], {"kinds": ["put"]}, "watch-filter", "watch #6 delivered delete a at revision 3, which it was not asked for"),
+    ([ALL_EVENTS[0]], {"key": "b"}, "watch-filter", "watch #6 delivered put a 1 at revision 1, which it was not asked for"),
+    ([ALL_EVENTS[0]], {"prefix": "x/"}, "watch-filter", "watch #6 delivered put a 1 at revision 1, which it was not asked for"),
+    ([ALL_EVENTS[2]], {"kinds": ["put"]}, "watch-filter", "watch #6 delivered delete a at revision 3, which it was not asked for"),
     ([event(1, "a", 9)], {}, "watch-wrong-event", "watch #6 delivered put a 9 at revision 1, but #0 shows that it was put 1"),
     ([event(1, "a", 1.0)], {}, "watch-wrong-event", "watch #6 delivered put a 1.0 at revision 1, but #0 shows that it was put 1"),
-    ([*ALL, event(4, "a", 5)], {}, "watch-phantom-event",
+    ([*ALL_EVENTS, event(4, "a", 5)], {}, "watch-phantom-event",
      "watch #6 delivered put a 5 at revision 4, but no write that can have happened explains it"),
 ])  # fmt: skip
-def test_a_stream_that_breaks_a_rule_says_which(deliveries, asked, type_, message):
-    verdict = judge(three().watch(*deliveries, **asked), expected="sequential")
+def test_each_rule_violation_is_reported(deliveries, asked, type_, message):
+    verdict = judge(three_writes().watch(*deliveries, **asked), expected="sequential")
     assert verdict.valid is False
     assert message in [anomaly.message for anomaly in verdict.anomalies if anomaly.type == type_]
 
 
-def test_a_revision_comes_whole():
-    both = Ops().txn(1, ["put", "a", 1], ["put", "b", 2], ["delete", "c"])
+def test_revision_must_be_delivered_atomically():
+    both = HistoryBuilder().txn(1, ["put", "a", 1], ["put", "b", 2], ["delete", "c"])
     assert judge(both.watch([event(1, "a", 1), event(1, "b", 2)])).valid is True
-    apart = Ops().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)], [event(1, "b", 2)])
+    apart = HistoryBuilder().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)], [event(1, "b", 2)])
     assert [a.message for a in judge(apart).anomalies] == [
         "watch #2 delivered put b 2 at revision 1 apart from put a 1 at revision 1: a revision comes whole"
     ]
-    half = Ops().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)])
+    half = HistoryBuilder().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)])
     assert judge(half).counts == {"watch-split": 1}
-    assert judge(Ops().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)], key="a")).valid is True
+    assert judge(HistoryBuilder().txn(1, ["put", "a", 1], ["put", "b", 2]).watch([event(1, "a", 1)], key="a")).valid is True
 
 
-def test_a_crashed_write_may_be_at_any_free_revision_and_what_one_stream_shows_all_must():
-    assert judge(Ops().crashed("a", 1).watch(event(1, "a", 1))).valid is True
-    assert judge(Ops().crashed("a", 1).watch(event(1, "a", 1)).watch(event(2, "a", 1))).counts == {
+def test_crashed_write_may_have_any_free_revision_but_streams_must_agree():
+    assert judge(HistoryBuilder().crashed("a", 1).watch(event(1, "a", 1))).valid is True
+    assert judge(HistoryBuilder().crashed("a", 1).watch(event(1, "a", 1)).watch(event(2, "a", 1))).counts == {
         "watch-phantom-event": 1,
         "watch-resume": 1,
     }
-    shown = Ops().crashed("a", 1).put("b", 2, 2).watch(event(1, "a", 1), event(2, "b", 2)).watch(event(2, "b", 2))
+    shown = HistoryBuilder().crashed("a", 1).put("b", 2, 2).watch(event(1, "a", 1), event(2, "b", 2)).watch(event(2, "b", 2))
     assert judge(shown).counts == {"watch-resume": 1}
-    assert judge(Ops().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, prev=7))).valid is True
-    assert judge(Ops().crashed("a", 7).put("a", 2, 1).watch(event(1, "a", 2, prev=7))).counts == {"watch-prev": 1}  # no revision is free
-    assert judge(Ops().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, create=False))).valid is True
-    assert judge(Ops().watch(event(1, "a", 1)).crashed("a", 1)).counts == {"watch-phantom-event": 1}  # it began after the stream had ended
+    assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, prev=7))).valid is True
+    assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 1).watch(event(1, "a", 2, prev=7))).counts == {"watch-prev": 1}  # no revision is free
+    assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, create=False))).valid is True
+    assert judge(HistoryBuilder().watch(event(1, "a", 1)).crashed("a", 1)).counts == {"watch-phantom-event": 1}  # it began after the stream had ended
 
 
-def test_a_crashed_write_that_has_its_place_excuses_nothing_any_more():
+def test_crashed_write_with_known_revision_explains_no_other_value():
     mops = [["put", "a", 1], ["put", "b", 2]]
-    half = Ops().add("invoke", "txn", mops, process=9).add("info", "txn", mops, process=9).put("a", 2, 2).put("a", 3, 4)
+    half = HistoryBuilder().add("invoke", "txn", mops, process=9).add("info", "txn", mops, process=9).put("a", 2, 2).put("a", 3, 4)
     shown = [event(1, "a", 1), event(1, "b", 2)]
     assert judge(half.watch(shown, event(2, "a", 2), event(4, "a", 3, prev=1))).counts == {"watch-prev": 1}
 
 
 def test_revisions_follow_real_time_and_belong_to_one_write():
-    back = Ops().put("a", 1, 2).put("b", 1, 1).watch(event(1, "b", 1), event(2, "a", 1))
+    back = HistoryBuilder().put("a", 1, 2).put("b", 1, 1).watch(event(1, "b", 1), event(2, "a", 1))
     verdict = judge(back)
     assert [a.message for a in verdict.anomalies] == ["put #2 got revision 1, though put #0, which had ended at #1 before it began, got 2"]
     assert (verdict.not_models, judge(back, "sequential").valid) == (["linearizable"], True)
-    shared = judge(Ops().put("a", 1, 1).put("b", 1, 1).watch([event(1, "a", 1), event(1, "b", 1)]))
+    shared = judge(HistoryBuilder().put("a", 1, 1).put("b", 1, 1).watch([event(1, "a", 1), event(1, "b", 1)]))
     assert [a.message for a in shared.anomalies] == ["put #0 and put #2 were both acknowledged with revision 1"]
 
 
 @pytest.mark.parametrize(("ops", "error"), [
-    (Ops().add("invoke", "cas", 1), "op 0: 'cas' is not watch, put, delete, txn or read"),
-    (Ops().add("invoke", "put", 1), "op 0: a put of '1' names no key"),
-    (Ops().add("invoke", "txn", [1]), "op 0: .* is not a list of puts and deletes"),
-    (Ops().watch({"key": "a"}), "op 1: .* is not an event of a watch"),
-    (Ops().watch({"progress": "x"}), "op 1: the progress mark 'x' is not a whole number"),
-    (Ops().put("a", 1, "x"), "op 1: the revision 'x' is not a whole number"),
+    (HistoryBuilder().add("invoke", "cas", 1), "op 0: 'cas' is not watch, put, delete, txn or read"),
+    (HistoryBuilder().add("invoke", "put", 1), "op 0: a put of '1' names no key"),
+    (HistoryBuilder().add("invoke", "txn", [1]), "op 0: .* is not a list of puts and deletes"),
+    (HistoryBuilder().watch({"key": "a"}), "op 1: .* is not an event of a watch"),
+    (HistoryBuilder().watch({"progress": "x"}), "op 1: the progress mark 'x' is not a whole number"),
+    (HistoryBuilder().put("a", 1, "x"), "op 1: the revision 'x' is not a whole number"),
 ])  # fmt: skip
-def test_what_is_out_of_shape_is_refused(ops, error):
+def test_malformed_ops_are_rejected(ops, error):
     with pytest.raises(HistoryError, match=error):
         judge(ops)
 
 
-def test_a_large_stream_with_one_event_missing():
-    ops = Ops()
+def test_gap_in_a_large_stream_is_detected():
+    ops = HistoryBuilder()
     for n in range(1, 3001):
         ops.put(f"k{n % 7}", n, n)
     events = [event(n, f"k{n % 7}", n, prev=n - 7 if n > 7 else None) for n in range(1, 3001)]
-    whole = Ops()
+    whole = HistoryBuilder()
     whole.ops = list(ops.ops)
     assert judge(whole.watch(*events)).valid is True
     verdict = judge(ops.watch(*events[:1500], *events[1501:]))
     assert (verdict.valid, verdict.counts) == (False, {"watch-gap": 1})
 
 
-def test_an_event_of_a_write_that_began_after_the_stream_had_ended_has_no_explanation():
-    early = Ops().watch(event(1, "a", 1)).put("a", 1, 1)
+def test_event_of_a_later_write_is_a_phantom():
+    early = HistoryBuilder().watch(event(1, "a", 1)).put("a", 1, 1)
     assert judge(early).counts == {"watch-phantom-event": 1}
-    running = Ops().add("invoke", "watch", {"from": 0}).put("a", 1, 1)
+    running = HistoryBuilder().add("invoke", "watch", {"from": 0}).put("a", 1, 1)
     running.ops[1].process = running.ops[2].process = 1
     assert judge(running.add("ok", "watch", [event(1, "a", 1)])).valid is True
 
 
-def half(revision):
+def half_seen_txn(revision):
     """Build a history with a txn of unknown outcome, one of whose two puts a stream shows at this revision."""
     both = [["put", "a", 2], ["put", "b", 3]]
-    return Ops().add("invoke", "txn", both, process=7).put("a", 4, 2).watch(event(revision, "a", 2), event(2, "a", 4), key="a")
+    return HistoryBuilder().add("invoke", "txn", both, process=7).put("a", 4, 2).watch(event(revision, "a", 2), event(2, "a", 4), key="a")
 
 
-def test_what_a_write_of_unknown_outcome_changed_is_all_at_one_revision():
-    seen = half(1).put("b", 5, 3)
+def test_changes_of_a_crashed_write_share_one_revision():
+    seen = half_seen_txn(1).put("b", 5, 3)
     assert judge(seen.watch(event(3, "b", 5, prev=3, create=False), start=2)).valid is True
-    wrong = half(1).put("b", 5, 3).watch(event(3, "b", 5, prev=None), start=2)
+    wrong = half_seen_txn(1).put("b", 5, 3).watch(event(3, "b", 5, prev=None), start=2)
     assert judge(wrong).counts == {"watch-prev": 1}
-    torn = half(1).watch([event(1, "a", 2)], [event(2, "a", 4)])
+    torn = half_seen_txn(1).watch([event(1, "a", 2)], [event(2, "a", 4)])
     assert judge(torn).counts == {"watch-split": 1}
-    elsewhere = half(1).watch([event(1, "a", 2), event(1, "b", 9)], [event(2, "a", 4)])
+    elsewhere = half_seen_txn(1).watch([event(1, "a", 2), event(1, "b", 9)], [event(2, "a", 4)])
     assert judge(elsewhere).counts == {"watch-wrong-event": 1}
-    assert judge(half(1).watch(event(3, "b", 3), start=2)).counts == {"watch-phantom-event": 1}
+    assert judge(half_seen_txn(1).watch(event(3, "b", 3), start=2)).counts == {"watch-phantom-event": 1}
 
 
-def two_halves():
+def ambiguous_event_history():
     """Build `half_seen_txn(1)` plus a put of unknown outcome that explains the same event."""
-    ops = half(1).add("invoke", "put", {"key": "a", "value": 2}, process=8)
+    ops = half_seen_txn(1).add("invoke", "put", {"key": "a", "value": 2}, process=8)
     ops.ops.insert(1, ops.ops.pop())
     for place, op in enumerate(ops.ops):
         op.index = place
@@ -201,10 +201,10 @@ def two_halves():
 
 
 @pytest.mark.parametrize("before", [{"prev": 3, "create": False}, {"prev": None, "create": True}], ids=["the txn", "the put"])
-def test_where_two_writes_of_unknown_outcome_explain_an_event_nobody_knows_what_else_is_there(before):
-    assert judge(two_halves().put("b", 5, 3).watch(event(3, "b", 5, **before), start=2)).valid is True
+def test_event_with_two_possible_writes_leaves_other_keys_unknown(before):
+    assert judge(ambiguous_event_history().put("b", 5, 3).watch(event(3, "b", 5, **before), start=2)).valid is True
 
 
-def test_when_both_have_their_places_neither_excuses_what_came_before():
-    ops = two_halves().put("a", 8, 4).put("a", 9, 6).watch(event(3, "a", 2), event(4, "a", 8), event(6, "a", 9, prev=2), start=2, key="a")
+def test_two_placed_crashed_writes_explain_no_other_value():
+    ops = ambiguous_event_history().put("a", 8, 4).put("a", 9, 6).watch(event(3, "a", 2), event(4, "a", 8), event(6, "a", 9, prev=2), start=2, key="a")
     assert judge(ops).counts == {"watch-prev": 1}

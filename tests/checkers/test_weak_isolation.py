@@ -5,25 +5,25 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend
-from splitbrain.checkers.shrink.transactions import of_registers
+from splitbrain.checkers.shrink.transactions import split_register_txns
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.checkers.weak_isolation import WeakIsolation, verify_witness
 from splitbrain.checkers.weak_isolation.fast import compile_all
-from splitbrain.checkers.weak_isolation.graph import Order
-from splitbrain.checkers.weak_isolation.levels import Level, judge
-from splitbrain.checkers.weak_isolation.reading import Reading
-from splitbrain.harness.checker import CheckContext
+from splitbrain.checkers.weak_isolation.graph import BaseOrder
+from splitbrain.checkers.weak_isolation.levels import Level, check_levels
+from splitbrain.checkers.weak_isolation.reads_from import ReadsFrom
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.formats import plume
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.session_columns import read_plume
-from splitbrain.harness.history.sessions import SessionTxn, history_of
-from splitbrain.harness.judge.case import known_models
-from splitbrain.harness.op import Op
+from splitbrain.harness.history.arrays.session_columns import read_plume
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history
+from splitbrain.harness.check.case import known_models
+from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_sessions import LEVEL, PLANTS, as_history, as_plume, plant, valid
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
-ORDER = ("read-committed", "read-atomic", "causal")
+LEVELS_WEAKEST_FIRST = ("read-committed", "read-atomic", "causal")
 recorded = pytest.mark.skipif(not CORPORA.is_dir(), reason="the recorded histories are not beside this checkout")
 
 
@@ -35,10 +35,10 @@ def check(history, expected="causal"):
 
 def sessions(*txns, first=False):
     """Build a history from (session, micro-ops, outcome="ok")."""
-    return history_of([SessionTxn(txn[0], txn[2] if len(txn) > 2 else "ok", txn[1]) for txn in txns], first)
+    return build_session_history([SessionTxn(txn[0], txn[2] if len(txn) > 2 else "ok", txn[1]) for txn in txns], first)
 
 
-KEPT = {
+EXPECTED_LEVELS = {
     "lassemoldrup+AWDIT/tests/causal/generated/l100e1000sqrt.txt": ["causal"],
     "lassemoldrup+AWDIT/tests/none/hb-cycle.txt": [],
     "lassemoldrup+AWDIT/tests/read-atomic/biswas-enea.txt": ["read-atomic"],
@@ -54,17 +54,17 @@ KEPT = {
 
 
 @recorded
-@pytest.mark.parametrize(("path", "kept"), KEPT.items())
-def test_the_strongest_level_that_a_recorded_history_keeps(path, kept):
+@pytest.mark.parametrize(("path", "kept"), EXPECTED_LEVELS.items())
+def test_recorded_histories_satisfy_the_expected_level(path, kept):
     history = read_history(CORPORA / path)
     assert history.by_sessions
-    for level in ORDER:
+    for level in LEVELS_WEAKEST_FIRST:
         verdict = check(history, level)
         assert verdict.holds == kept
-        assert verdict.valid is (bool(kept) and ORDER.index(level) <= ORDER.index(kept[0]))
+        assert verdict.valid is (bool(kept) and LEVELS_WEAKEST_FIRST.index(level) <= LEVELS_WEAKEST_FIRST.index(kept[0]))
 
 
-def test_row_4_half_of_another_transaction_is_seen():
+def test_seeing_half_of_a_transaction_is_a_fractured_read():
     ops = []
     for process, value in ((0, 1), (1, 2)):
         ops.append(Op(len(ops), 0, process, "invoke", "txn", [["w", 1, value], ["w", 2, value]]))
@@ -72,19 +72,19 @@ def test_row_4_half_of_another_transaction_is_seen():
     ops.append(Op(4, 0, 0, "invoke", "txn", [["r", 1, None], ["r", 2, None]]))
     ops.append(Op(5, 0, 0, "ok", "txn", [["r", 1, 2], ["r", 2, 1]]))
     history = History(ops)
-    judgement = judge(read_register_txns(history), Level.READ_ATOMIC, sessions=False)
+    judgement = check_levels(read_register_txns(history), Level.READ_ATOMIC, sessions=False)
     assert [cycles.type for cycles in judgement.cycles] == ["fractured-read"] and judgement.violated_level == Level.READ_ATOMIC
     verdict = check(history, "read-atomic")
     assert verdict.valid is False and verdict.counts == {"fractured-read": 1}
     assert {"read-atomic", "snapshot-isolation", "serializable", "strict-serializable"} <= set(verdict.anomalies[0].rules_out)
 
 
-def test_row_9_a_write_between_two_and_two_reads_of_one_writer_are_right():
+def test_own_reads_and_repeated_reads_are_valid():
     assert check(sessions((0, [["w", "x", 4], ["r", "x", 4], ["w", "x", 5]]))).valid is True
     assert check(sessions((0, [["w", "x", 4]]), (1, [["r", "x", 4], ["r", "x", 4]]))).valid is True
 
 
-def test_row_10_an_unknown_writer_is_no_thin_air():
+def test_read_from_an_unknown_writer_is_valid():
     for write, read in ((["append", "x", 1], ["r", "x", [1]]), (["w", "x", 1], ["r", "x", 1])):
         ops = [
             Op(0, 0, 0, "invoke", "txn", [write]),
@@ -104,7 +104,7 @@ def test_session_order_makes_read_committed_stronger_than_adyas():
     assert verdict.not_models == ["read-committed"] and verdict.holds == []
     assert not {"serializable", "snapshot-isolation", "consistent-view"} & set(verdict.anomalies[0].rules_out)
     assert "strong-session-serializable" in verdict.anomalies[0].rules_out
-    assert judge(read_register_txns(sessions(*txns)), sessions=False).violated_level is None
+    assert check_levels(read_register_txns(sessions(*txns)), sessions=False).violated_level is None
     for model in ("monotonic-atomic-view", "read-uncommitted"):  # they know no sessions
         assert check(sessions(*txns), model).valid is True
     for model in ("consistent-view", "update-atomic", "prefix", "serializable"):
@@ -112,7 +112,7 @@ def test_session_order_makes_read_committed_stronger_than_adyas():
     assert check(sessions(*txns), "strong-session-snapshot-isolation").valid is False
 
 
-def test_of_a_history_in_real_time_the_names_mean_models_without_sessions():
+def test_levels_exclude_session_order_in_real_time_histories():
     broken = sessions((0, [["w", "x", 1]]), (0, [["r", "x", None]]))
     assert check(broken, "read-atomic").valid is False
     timed = History(broken.ops)
@@ -122,7 +122,7 @@ def test_of_a_history_in_real_time_the_names_mean_models_without_sessions():
     assert verdict.not_models == ["strong-session-snapshot-isolation"]
 
 
-def test_the_sentence_proves_each_edge():
+def test_message_explains_each_edge():
     (anomaly,) = check(sessions((0, [["w", "x", 1]]), (0, [["w", "x", 2], ["w", "y", 2]]), (1, [["r", "y", 2], ["r", "x", 1]]))).anomalies
     assert anomaly.message == (
         "T1 = (w x 1) by process 0, #0–#1. T2 = (w x 2; w y 2) by process 0, #2–#3. T3 = (r y 2; r x 1) by process 1, #4–#5. "
@@ -132,7 +132,7 @@ def test_the_sentence_proves_each_edge():
     assert anomaly.ops == [0, 1, 2, 3, 4, 5]
 
 
-def test_of_a_long_transaction_only_what_matters_is_quoted():
+def test_long_transaction_is_quoted_only_in_part():
     others = [["r", f"k{i}", None] for i in range(20)]
     (anomaly,) = check(sessions((0, [["w", "x", 1]]), (0, [*others, ["r", "x", None]]))).anomalies
     assert anomaly.type == "fractured-read-process" and "T2 = (r x null; …) by process 0" in anomaly.message
@@ -146,14 +146,14 @@ def test_planted_anomalies_are_found_by_name(name):
     level = LEVEL.get(name, "read-committed")
     verdict = check(history, level)
     assert verdict.valid is False and verdict.counts == {name: 1}
-    assert verdict.holds == list(ORDER[: ORDER.index(level)])[-1:]
-    assert verdict.anomalies[0].rules_out[: 3 - ORDER.index(level)] == list(ORDER[ORDER.index(level) :])
-    for weaker in ORDER[: ORDER.index(level)]:
+    assert verdict.holds == list(LEVELS_WEAKEST_FIRST[: LEVELS_WEAKEST_FIRST.index(level)])[-1:]
+    assert verdict.anomalies[0].rules_out[: 3 - LEVELS_WEAKEST_FIRST.index(level)] == list(LEVELS_WEAKEST_FIRST[LEVELS_WEAKEST_FIRST.index(level) :])
+    for weaker in LEVELS_WEAKEST_FIRST[: LEVELS_WEAKEST_FIRST.index(level)]:
         assert check(history, weaker).valid is True
 
 
 @pytest.mark.parametrize("name", PLANTS)
-def test_planted_anomalies_are_found_by_the_fast_road(name):
+def test_planted_anomalies_are_found_by_the_fast_path(name):
     txns = valid(2500, 6, keys=3000)  # more keys than the first table of the kernels holds
     data = as_plume(plant(txns, name))
     history = read_plume(data, lambda: plume.read_lines(Path("text"), data))
@@ -178,14 +178,14 @@ def test_the_first_transaction_precedes_all():
     assert check(sessions(*late, first=True)).counts == {"non-monotonic-read": 1}
 
 
-def test_shrunk_without_it_no_other_transaction_is_first():
+def test_shrinking_away_the_first_transaction_drops_the_header_flag():
     history = sessions((0, [["w", "x", 0]]), (1, [["w", "y", 1]]), (2, [["r", "y", None]]), first=True)
-    parts = of_registers(history, False)
+    parts = split_register_txns(history, False)
     assert check(parts.of({0, 1, 2})).holds == ["causal"] and parts.of({0, 2}).header == history.header
     assert parts.of({1, 2}).header == {"order": "session"} and check(parts.of({1, 2})).holds == ["causal"]
 
 
-def test_unknown_outcomes():
+def test_unknown_transaction_counts_only_if_observed():
     write, read = [["w", "x", 1], ["w", "y", 1]], [["r", "y", None], ["r", "x", 1]]
     assert check(sessions((0, write, "info"), (1, [["r", "y", None]]))).valid is True  # nobody saw it: it need not have happened
     assert check(sessions((0, write, "info"), (1, read))).counts == {"fractured-read": 1}  # it was seen, so it happened, whole
@@ -198,17 +198,17 @@ def test_nothing_follows_an_unknown_transaction_at_any_level():
     rest = [(0, [["r", "z", None]]), (0, [["r", "x", None]]), (1, [["r", "x", 1]])]
     txns = read_register_txns(sessions((0, [["w", "x", 1]], "info"), *rest))
     for level in Level:
-        assert judge(txns, level).violated_level is None
-    assert not Order(Reading(txns), True, False).precedes(0, 2)
+        assert check_levels(txns, level).violated_level is None
+    assert not BaseOrder(ReadsFrom(txns), True, False).precedes(0, 2)
 
 
-def test_a_read_that_nobody_saw_says_nothing():
+def test_read_with_unknown_result_is_ignored():
     txns = read_register_txns(sessions((0, [["w", "x", 1], ["r", "y", 5]], "info"), (1, [["r", "x", 1]])))
-    judgement = judge([txn._replace(outcome="ok") for txn in txns])
+    judgement = check_levels([txn._replace(outcome="ok") for txn in txns])
     assert judgement.violated_level is None and judgement.seen == 1 and judgement.unclear is None
 
 
-def test_several_possible_writers():
+def test_read_with_several_possible_writers_gives_unknown():
     twice = [(0, [["w", "x", 1]]), (1, [["w", "x", 1]])]
     verdict = check(sessions(*twice, (2, [["r", "x", 1]])))
     assert verdict.valid == "unknown" and verdict.holds == []
@@ -232,7 +232,7 @@ def test_nothing_observed_is_unknown():
     assert check(empty).valid == "unknown"
 
 
-def test_models_that_the_levels_do_not_decide():
+def test_stronger_models_are_unknown_unless_violated():
     history = sessions((0, [["w", "x", 1]]), (1, [["r", "x", 1]]))
     for weaker in ("read-uncommitted", "PL-1", "monotonic-atomic-view", "PL-2", "causal-cerone"):
         assert check(history, weaker).valid is True and WeakIsolation.decides(weaker)
@@ -243,14 +243,14 @@ def test_models_that_the_levels_do_not_decide():
     assert WeakIsolation("read-committed").check(broken, CheckContext(expected="causal")).valid is True
 
 
-def test_a_history_of_sessions_is_judged_by_the_model_promised():
+def test_session_history_uses_this_checker_for_weak_levels():
     model = known_models()["rw-register"]
-    for level in (*ORDER, "causal-cerone"):
+    for level in (*LEVELS_WEAKEST_FIRST, "causal-cerone"):
         assert [spec.name for spec in model.specs(True, level)] == ["weak-isolation"]
     assert model.by_sessions == "serializable"
 
 
-def test_no_edge_is_taken_on_trust():
+def test_witness_with_a_tampered_edge_is_rejected():
     history = as_history(plant(valid(30, 1), "causality-violation-process"))
     (anomaly,) = check(history).anomalies
     for edge in anomaly.witness["edges"]:

@@ -11,8 +11,8 @@ import pytest
 
 from tests.ci import durations, retries, selection, skips
 
-FAILURES = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
-PLAN = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
+FAILURES_KEY = "splitbrain/failures"  # key in pytest's cache: the failures of the last run, for --retry
+PLAN_KEY = "splitbrain/share"  # key in pytest's cache: the selection of --share, passed from a worker to the controller
 UNMEASURED_S = 30.0  # assumed time of a case that is marked `slow` and has no stored time
 OUT_OF_TIME = "out of time"
 STARTED = pytest.StashKey[float]()
@@ -32,12 +32,12 @@ def pytest_configure(config):
         config.pluginmanager.register(Summary(config))
 
 
-def name_function(nodeid):
+def strip_parameters(nodeid):
     return nodeid.partition("[")[0]
 
 
 def read_failures(config):
-    return {failure.id: failure for failure in (retries.Failure(*each) for each in config.cache.get(FAILURES, []))}
+    return {failure.id: failure for failure in (retries.Failure(*each) for each in config.cache.get(FAILURES_KEY, []))}
 
 
 class Runner:
@@ -50,9 +50,9 @@ class Runner:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection_modifyitems(self, items):
-        cases = Counter(name_function(item.nodeid) for item in items)
+        cases = Counter(strip_parameters(item.nodeid) for item in items)
         for item in items:
-            item.user_properties += [("id", item.nodeid), ("cases", cases[name_function(item.nodeid)])]  # xdist may change the id
+            item.user_properties += [("id", item.nodeid), ("cases", cases[strip_parameters(item.nodeid)])]  # xdist may change the id
             item.add_marker(pytest.mark.xdist_group("clusters" if is_cluster(item) else item.nodeid.partition("::")[0]))
         kept = self._select(items, cases)
         self.config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
@@ -62,7 +62,7 @@ class Runner:
         option, stored = self.config.option, durations.read_durations()
         if option.retry:
             return self.earlier.keys()
-        slow = [item for item in items if name_function(item.nodeid) in stored or any(map(item.get_closest_marker, ("slow", "smoke")))]
+        slow = [item for item in items if strip_parameters(item.nodeid) in stored or any(map(item.get_closest_marker, ("slow", "smoke")))]
         if option.share is not None:
             return self._choose_share(slow, {name: seconds / cases[name] for name, seconds in stored.items() if name in cases})
         named = any(Path(str(each).partition("::")[0]).exists() for each in self.config.invocation_params.args)
@@ -70,22 +70,22 @@ class Runner:
 
     def _choose_share(self, slow, seconds):
         cases = [
-            selection.Case(item.nodeid, seconds.get(name_function(item.nodeid), UNMEASURED_S), is_cluster(item), has(item, "smoke"))
+            selection.Case(item.nodeid, seconds.get(strip_parameters(item.nodeid), UNMEASURED_S), is_cluster(item), has_marker(item, "smoke"))
             for item in slow
-            if not has(item, "long")
+            if not has_marker(item, "long")
         ]
         commit, changed = selection.read_recent_changes(self.config.rootpath)
         touched = selection.find_touched({case.file for case in cases}, changed, self.config.rootpath)
-        chosen = selection.choose(cases, touched, commit, self.config.option.share)
+        chosen = selection.choose_cases(cases, touched, commit, self.config.option.share)
         if getattr(self.config, "workerinput", {}).get("workerid", "gw0") == "gw0":
             left_out = [item.nodeid for item in slow if item.nodeid not in chosen]
-            self.config.cache.set(PLAN, {"chosen": Counter(chosen.values()), "left_out": left_out, "touched": sorted(touched)})
+            self.config.cache.set(PLAN_KEY, {"chosen": Counter(chosen.values()), "left_out": left_out, "touched": sorted(touched)})
         return chosen.keys()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_setup(self, item):
         item.stash[STARTED] = time.time() - 0.05  # file times lag behind the clock
-        if time.monotonic() > self.deadline and not has(item, "smoke"):
+        if time.monotonic() > self.deadline and not has_marker(item, "smoke"):
             pytest.skip(OUT_OF_TIME)
 
     @pytest.hookimpl(wrapper=True)
@@ -105,7 +105,7 @@ class Runner:
             ours = [entry for entry in call.excinfo.traceback if folders & set(Path(entry.path).parents)]
             statement = str(ours[-1].statement) if ours else ""
             wrong = call.excinfo.errisinstance(retries.WrongVerdict)
-            report.failure = [nodeid, has(item, "timing"), wrong, statement, self._read_verdicts(item)]
+            report.failure = [nodeid, has_marker(item, "timing"), wrong, statement, self._read_verdicts(item)]
         elif report.passed and call.when == "call" and nodeid in self.earlier:
             wrong = retries.find_wrong_verdict(self.earlier[nodeid].verdicts, self._read_verdicts(item))
             if wrong:
@@ -124,12 +124,12 @@ class Runner:
         return retries.read_verdicts(self.config._tmp_path_factory.getbasetemp(), item.stash.get(STARTED, 0.0))
 
 
-def has(item, marker):
+def has_marker(item, marker):
     return item.get_closest_marker(marker) is not None
 
 
 def is_cluster(item):
-    return has(item, "cluster") or has(item, "docker")
+    return has_marker(item, "cluster") or has_marker(item, "docker")
 
 
 class Summary:
@@ -164,8 +164,8 @@ class Summary:
         if report.skipped and OUT_OF_TIME in str(report.longrepr):
             self.late.append(nodeid)
         elif "cases" in known:
-            self.seconds[name_function(nodeid)][nodeid] += report.duration
-            self.cases[name_function(nodeid)] = known["cases"]
+            self.seconds[strip_parameters(nodeid)][nodeid] += report.duration
+            self.cases[strip_parameters(nodeid)] = known["cases"]
 
     def pytest_terminal_summary(self, terminalreporter):
         write_line = terminalreporter.write_line
@@ -177,15 +177,15 @@ class Summary:
             self._print_share(write_line)
         if self.config.option.note_slow:
             for late in self.late:
-                self.seconds[name_function(late)].pop(late, None)
+                self.seconds[strip_parameters(late)].pop(late, None)
             durations.store_durations({name: fmean(each.values()) * self.cases[name] for name, each in self.seconds.items() if each})
 
     def _store_failures(self):
         if hasattr(self.config, "cache"):
-            self.config.cache.set(FAILURES, list(self.failures.values()))
+            self.config.cache.set(FAILURES_KEY, list(self.failures.values()))
 
     def _print_share(self, write_line):
-        plan = self.config.cache.get(PLAN, {"chosen": {}, "left_out": [], "touched": []})
+        plan = self.config.cache.get(PLAN_KEY, {"chosen": {}, "left_out": [], "touched": []})
         left_out = [*plan["left_out"], *self.late]
         write_line(f"slow tests chosen: {', '.join(f'{count} {why}' for why, count in plan['chosen'].items()) or 'none'}")
         write_line(f"left out: {len(left_out)} slow tests ({len(self.late)} because time ran out); `./dev test --all` runs them")

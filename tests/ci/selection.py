@@ -26,7 +26,7 @@ class Case(NamedTuple):
         return self.id.partition("::")[0]
 
 
-def choose(cases: Sequence[Case], touched: Collection[str], commit: str, budget_s: float) -> dict[str, str]:
+def choose_cases(cases: Sequence[Case], touched: Collection[str], commit: str, budget_s: float) -> dict[str, str]:
     """Return the ids of the chosen cases, each with the reason: smoke, touched or rotation. `touched` holds test files."""
     chosen = {case.id: "smoke" for case in cases if case.smoke}
     for cluster in (True, False):
@@ -60,7 +60,7 @@ def read_recent_changes(top: Path = TOP) -> tuple[str, set[str]]:
 def find_touched(files: Iterable[str], changed: Collection[str], top: Path = TOP) -> set[str]:
     """Return the test files that changed, import a changed module, or name a changed target, fault, workload, cluster or command."""
     modules = {name.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for name in changed if name.endswith(".py")}
-    subjects = {subject for name in changed if (subject := _name_subject(name))}
+    subjects = {subject for name in changed if (subject := _extract_subject(name))}
     found = set()
     for file in files:
         text = (top / file).read_text()
@@ -85,7 +85,7 @@ def _find_imports(file: str, top: Path) -> set[str]:
     return imported
 
 
-def _name_subject(path: str) -> str:
+def _extract_subject(path: str) -> str:
     """Return the name by which tests refer to a source file, such as `redis` for targets/redis/client.py, or "".
 
     Tests that run the command line name such a subject without importing it.

@@ -9,7 +9,7 @@ import pytest
 
 from tests.ci.durations import read_durations, store_durations
 from tests.ci.retries import Failure, find_wrong_verdict, refuse_retry
-from tests.ci.selection import TOP, Case, _find_imports, choose, find_touched
+from tests.ci.selection import TOP, Case, _find_imports, choose_cases, find_touched
 
 SUITE = """
 import json, pathlib, pytest
@@ -51,14 +51,14 @@ TIMING = "@pytest.mark.timing\ndef test_it(tmp_path):\n    "
     ],
     ids=["slow machine", "unknown", "unmarked", "false alarm", "miss", "false alarm beside unknown", "twice"],
 )
-def test_a_second_try_forgives_only_timing(tmp_path, body, code, printed):
+def test_retry_excuses_only_timing_failures(tmp_path, body, code, printed):
     write_suite(tmp_path, body)
     assert run_pytest(tmp_path).returncode == 1
     again = run_pytest(tmp_path, "--retry")
     assert again.returncode == code and printed in again.stdout + again.stderr, again.stdout + again.stderr
 
 
-def test_a_test_that_knows_a_verdict_to_be_wrong_is_not_retried():
+def test_wrong_verdict_is_not_retried():
     assert refuse_retry(Failure("a", timing=True, wrong=True, verdicts=["unknown", False])) == "it saw a wrong verdict"
     assert find_wrong_verdict([False, "unknown"], [False, True]) == ""
     assert "run 2" in find_wrong_verdict(["unknown", False], [False, True])
@@ -73,13 +73,13 @@ def test_a_test_that_knows_a_verdict_to_be_wrong_is_not_retried():
         ("def test_it(): pytest.skip('no IPv6 here')", 0),
     ],
 )
-def test_a_skip_for_what_could_be_installed_fails(tmp_path, body, code):
+def test_skip_for_missing_software_fails(tmp_path, body, code):
     write_suite(tmp_path, body)
     done = run_pytest(tmp_path, "--no-skips")
     assert done.returncode == code and ("CI does not accept" in done.stdout) == bool(code), done.stdout
 
 
-def test_the_share_says_what_it_left_out(tmp_path):
+def test_share_reports_the_tests_it_left_out(tmp_path):
     marked = "".join(f"@pytest.mark.slow\n@pytest.mark.{mark}\ndef test_{mark}(): pass\n" for mark in ("smoke", "long", "timing"))
     write_suite(tmp_path, marked + "def test_quick(): pass\n")
     for words in (["init"], ["add", "."], ["-c", "user.name=a", "-c", "user.email=a@example.org", "commit", "-m", "a"]):
@@ -94,15 +94,15 @@ CASES = [Case(f"tests/test_{number // 10}.py::test_{number}", 10.0, cluster=True
 
 
 def test_smoke_and_touched_tests_come_first_and_the_budget_holds():
-    chosen = choose(CASES, {"tests/test_3.py"}, "abc123", 200)
+    chosen = choose_cases(CASES, {"tests/test_3.py"}, "abc123", 200)
     assert len(chosen) == 20 and chosen[CASES[99].id] == "smoke"
     assert {name for name, why in chosen.items() if why == "touched"} == {case.id for case in CASES[30:40]}
-    assert choose(CASES, set(), "abc123", 0) == {CASES[99].id: "smoke"}
+    assert choose_cases(CASES, set(), "abc123", 0) == {CASES[99].id: "smoke"}
 
 
 def test_the_rotation_reaches_every_test_even_if_much_is_touched():
     touched = {f"tests/test_{number}.py" for number in range(5)}
-    assert {name for commit in range(200) for name in choose(CASES, touched, f"{commit:x}", 200)} == {case.id for case in CASES}
+    assert {name for commit in range(200) for name in choose_cases(CASES, touched, f"{commit:x}", 200)} == {case.id for case in CASES}
 
 
 @pytest.mark.parametrize(
@@ -115,7 +115,7 @@ def test_the_rotation_reaches_every_test_even_if_much_is_touched():
         ("docs/limits.md", set()),
     ],
 )
-def test_tests_are_found_by_imports_and_names(tmp_path, changed, found):
+def test_touched_tests_are_found_by_imports_and_names(tmp_path, changed, found):
     files = {"test_redis_cluster.py": "", "test_ssh_trust.py": "", "test_runs.py": 'run("redis")'}
     files["test_plans.py"] = "from splitbrain.harness.store import (\n    events,\n    plan,\n)"
     for name, text in files.items():

@@ -13,9 +13,9 @@ BACK_TO_LIFE = ("Leave({0})", "Remove({1})", "Tick", "Tick", "Return({0})", "For
 TWO_HOLDERS = ("GoesWrong({0}, -1)", "Acquire({0})", "Tick", "Tick", "Tick", "Tick", "Tick", "Acquire({1})", "Holds({0})")
 
 
-def behaviour(spec, *actions, nodes=("n1", "n2", "n3")):
+def parse_actions(spec, *actions, nodes=("n1", "n2", "n3")):
     """Parse action strings into steps of a spec. A state has only `last`, the step's number, since replay tables need unique values."""
-    names = specs.parameters(spec.file(".tla").read_text())
+    names = specs.find_action_parameters(spec.file(".tla").read_text())
     steps = [specs.Step("", {})]
     for text in actions:
         action, _, given = text.format(*nodes).rstrip(")").partition("(")

@@ -1,7 +1,7 @@
 """Decodes transaction columns back into Python values."""
 
 
-def decoded(found):
+def decode_transactions(found):
     """Return (call, ret, done, outcome, micro-ops) for each transaction in the columns."""
 
     def value(m, outcome):

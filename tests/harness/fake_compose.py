@@ -5,7 +5,7 @@ import hashlib
 from types import SimpleNamespace
 
 
-class Project:
+class FakeEngine:
     """A fake Docker Engine with these containers. `restart` maps a service to its restart policy."""
 
     def __init__(self, *containers, **restart):
@@ -23,7 +23,7 @@ class Project:
         return {"HostConfig": {"RestartPolicy": {"Name": policy}}, "RestartCount": 0, "State": state}
 
 
-def container(service, number=1, status="Up 5 minutes", project="shop", command="server --port 1", **more):
+def make_container(service, number=1, status="Up 5 minutes", project="shop", command="server --port 1", **more):
     state = {"Up": "running", "Exited": "exited", "Created": "created", "Restarting": "restarting", "Dead": "dead"}[status.split()[0]]
     labels = {f"com.docker.compose.{key}": value for key, value in (("project", project), ("service", service))}
     labels |= {"com.docker.compose.container-number": str(number), "com.docker.compose.oneoff": "False", **more.pop("labels", {})}
@@ -34,4 +34,4 @@ def container(service, number=1, status="Up 5 minutes", project="shop", command=
     return {"Id": ident, "Names": names, "State": state, "Status": status, "Labels": labels, "Command": command, **more}
 
 
-THREE = [container("redis", number) for number in (1, 2, 3)]
+THREE_REDIS = [make_container("redis", number) for number in (1, 2, 3)]

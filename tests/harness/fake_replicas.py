@@ -2,8 +2,8 @@
 
 import asyncio
 
-from splitbrain.harness.capabilities import ErrorTable
-from splitbrain.harness.target import Access, Node, Target
+from splitbrain.harness.core.protocols.capabilities import ErrorTable
+from splitbrain.harness.core.protocols.target import Access, Node, Target
 
 NODES = [Node(f"n{i + 1}", i) for i in range(3)]
 

@@ -6,10 +6,10 @@ import os
 import subprocess
 import sys
 
-from splitbrain.harness.browse.app import application
+from splitbrain.harness.cli.web.app import create_app
 
-MARK = "import os, pathlib\npathlib.Path(os.environ['MARKER']).write_text(__file__)\n"
-TARGET = f"""{MARK}
+MARKER_CODE = "import os, pathlib\npathlib.Path(os.environ['MARKER']).write_text(__file__)\n"
+TARGET = f"""{MARKER_CODE}
 import splitbrain as sb
 
 class Shelf(sb.Target):
@@ -22,8 +22,8 @@ STRICT = """
     def judges(cls, options):
         return [sb.CheckerSpec("log-file-pattern", {"pattern": "corrupt"})]
 """
-WORKLOAD = f"""{MARK}
-from splitbrain.harness.registry import find
+WORKLOAD = f"""{MARKER_CODE}
+from splitbrain.harness.core.registry import find
 
 class Mine(find("workloads", "register")):
     name = "mine"
@@ -58,7 +58,7 @@ def write_verdict(folder, checkers=("linearizable-register", "stats")):
     (folder / "results.json").write_text(json.dumps({**results, "checkers": {name: {"valid": False} for name in checkers}}))
 
 
-def command(cwd, *words, **env):
+def run_cli_process(cwd, *words, **env):
     """Run splitbrain in a subprocess, and return its exit code and all its output."""
     clean = {name: value for name, value in os.environ.items() if name not in ("DISPLAY", "WAYLAND_DISPLAY", "GITHUB_ACTIONS")}
     line = [sys.executable, "-P", "-m", "splitbrain", *map(str, words)]
@@ -75,6 +75,6 @@ def get(store, url):
     async def send(message):
         sent.append(message)
 
-    asyncio.run(application(store, ["localhost"])({**scope, "headers": [(b"host", b"localhost")]}, asyncio.Event().wait, send))
+    asyncio.run(create_app(store, ["localhost"])({**scope, "headers": [(b"host", b"localhost")]}, asyncio.Event().wait, send))
     assert sent[0]["status"] == 200
     return b"".join(message.get("body", b"") for message in sent)

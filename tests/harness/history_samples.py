@@ -2,7 +2,7 @@
 
 import json
 
-WANTED = [
+EXPECTED_OPS = [
     (0, 5, 0, "invoke", "txn", [["append", 1, 2], ["r", 3, None]]),
     (1, 7, 1, "invoke", "txn", [["r", 1, None]]),
     (2, 9, 0, "ok", "txn", [["append", 1, 2], ["r", 3, []]]),
@@ -50,20 +50,20 @@ LOOSE = """\
 {"type":"fail","f":"txn","value":[["r",1,null],["r",-4,null]],"process":3,"time":14}"""
 
 
-def stored(folder, text):
+def write_history_file(folder, text):
     path = folder / "history"
     path.write_bytes(text if isinstance(text, bytes) else text.encode())
     return path
 
 
-def rows(history):
+def to_rows(history):
     return [(op.index, op.time, op.process, op.type, op.f, op.value) for op in history.ops]
 
 
 LINE = '{"type":"invoke","f":"w","value":1,"process":0}\n'
 
 
-def lines(*ops, **more):
+def to_json_lines(*ops, **more):
     """Format (process, type, f, value) tuples as JSON lines. `more` maps further fields to their values, one per op."""
     rows = [dict(zip(("process", "type", "f", "value"), op, strict=True)) for op in ops]
     for name, values in more.items():

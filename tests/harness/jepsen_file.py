@@ -108,14 +108,14 @@ class Writer:
         self.write(more or None)
 
 
-def fressian(value):
+def encode_fressian(value):
     """Return one object as Fressian."""
     writer = Writer()
     writer.write(value)
     return bytes(writer.out)
 
 
-def stream(ops):
+def encode_ops(ops):
     """Return the operations of a chunk as Fressian."""
     writer = Writer()
     for op in ops:
@@ -146,16 +146,16 @@ class File:
         self.block(number, BIG_VECTOR, struct.pack(">Q", 0) + b"".join(struct.pack(">QI", *chunk) for chunk in chunks))
 
 
-def run(ops, chunk, crashed=False):
+def encode_run(ops, chunk, crashed=False):
     """Return a run's file: the test's map, then the chunks, each followed by an index. A crashed run's last chunk is unfinished."""
     file = File()
-    file.block(1, FRESSIAN, fressian(None))
-    file.block(2, FRESSIAN, fressian({"name": "a run", "nodes": ["n1", "n2"], "history": Ref(1)}))
+    file.block(1, FRESSIAN, encode_fressian(None))
+    file.block(2, FRESSIAN, encode_fressian({"name": "a run", "nodes": ["n1", "n2"], "history": Ref(1)}))
     file.index(2)
     chunks = []
     for begin in range(0, len(ops), chunk):
         last = begin + chunk >= len(ops)
-        file.block(10 + begin, STREAM, stream(ops[begin : begin + chunk]), finished=not (last and crashed))
+        file.block(10 + begin, STREAM, encode_ops(ops[begin : begin + chunk]), finished=not (last and crashed))
         if last and crashed:
             break
         chunks.append((begin, 10 + begin))

@@ -25,13 +25,13 @@ ELEMENTS = {
 WITH_TEXT = {"system-out", "system-err", "failure", "error", "skipped"}
 
 
-def broken_rules(path):
+def find_violations(path):
     """Return the file's violations of the schema."""
     root = ElementTree.parse(path).getroot()
-    return ([] if root.tag in ("testsuites", "testsuite") else [f"begins with {root.tag}"]) + [*_of(root)]
+    return ([] if root.tag in ("testsuites", "testsuite") else [f"begins with {root.tag}"]) + [*_iter_violations(root)]
 
 
-def _of(element):
+def _iter_violations(element):
     children, optional, required = ELEMENTS[element.tag]
     yield from (f"{element.tag} has {name}" for name in {*element.keys()} - {*optional, *required})
     yield from (f"{element.tag} lacks {name}" for name in {*required} - {*element.keys()})
@@ -40,4 +40,4 @@ def _of(element):
     if element.tag not in WITH_TEXT and (element.text or "").strip():
         yield f"{element.tag} has text"
     for child in element:
-        yield from _of(child) if child.tag in children else [f"{element.tag} has {child.tag}"]
+        yield from _iter_violations(child) if child.tag in children else [f"{element.tag} has {child.tag}"]

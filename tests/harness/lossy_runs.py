@@ -1,17 +1,17 @@
 """Builds and checks stored runs that lose data."""
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.happened import name_causes
-from splitbrain.harness.op import Op
-from splitbrain.harness.store.results import compose
+from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.store.results import combine_verdicts
 
 S = 1_000_000_000
 NODES = ["n1", "n2", "n3"]
 
 
-def run(*faults):
+def make_lossy_history(*faults):
     """Return a history in which n1 acknowledges 200 adds before 20 s, of which 50 remain at the end.
 
     Each fault is (kind, value, from_s, to_s), optionally followed by the time at which a slow heal completed.
@@ -39,9 +39,9 @@ def run(*faults):
     return History(history_ops)
 
 
-def judged(history, *events):
+def check_lossy_history(history, *events):
     context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
-    results = compose("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
+    results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage = {"faults": {}}
-    name_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES, results)
+    annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}, *events], NODES, results)
     return results

@@ -8,50 +8,50 @@ from pathlib import Path
 
 from splitbrain.harness.store.events import read_events
 
-QUICK = ["--healthy", "1", "--time-limit", "3", "--seed", "11"]
+SHORT_RUN_ARGS = ["--healthy", "1", "--time-limit", "3", "--seed", "11"]
 
 
-def command(*arguments):
+def build_command(*arguments):
     return [sys.executable, "-P", "-m", "splitbrain", *map(str, arguments)]
 
 
 def splitbrain(*arguments, cwd=None, env=None, timeout=120):
     """Run the command and return the finished process. Assert that it printed no traceback."""
-    done = subprocess.run(command(*arguments), cwd=cwd, capture_output=True, text=True, timeout=timeout, env={**os.environ, **(env or {})})
+    done = subprocess.run(build_command(*arguments), cwd=cwd, capture_output=True, text=True, timeout=timeout, env={**os.environ, **(env or {})})
     assert "Traceback" not in done.stdout + done.stderr, done.stderr
     return done
 
 
-def begin(*arguments, env=None):
+def start_command(*arguments, env=None):
     """Start the command and leave it running."""
     return subprocess.Popen(
-        command(*arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(env or {})}
+        build_command(*arguments), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env={**os.environ, **(env or {})}
     )
 
 
-def folder_of(store):
+def find_only_run(store):
     """Return the folder of the only run in a store."""
     (found,) = [path for path in Path(store).iterdir() if not path.is_symlink()]
     return found
 
 
-def phases(folder):
+def read_phases(folder):
     return [event["phase"] for event in read_events(folder / "events.jsonl") if event["event"] == "phase"]
 
 
-def until_phase(store, phase, limit_s=60.0):
+def wait_for_phase(store, phase, limit_s=60.0):
     """Wait until the run in a store has reached a phase, and return its folder."""
     end = time.monotonic() + limit_s
     while time.monotonic() < end:
         if Path(store).is_dir() and any(not path.is_symlink() for path in Path(store).iterdir()):
-            folder = folder_of(store)
-            if phase in phases(folder):
+            folder = find_only_run(store)
+            if phase in read_phases(folder):
                 return folder
         time.sleep(0.05)
     raise AssertionError(f"the run never reached {phase}")
 
 
-def processes_of(mark):
+def find_marked_pids(mark):
     """Return the pids whose environment contains this text. Runs mark their nodes that way."""
     found = []
     for path in Path("/proc").glob("[0-9]*/environ"):
@@ -63,7 +63,7 @@ def processes_of(mark):
     return found
 
 
-def gone(condition, seconds):
+def wait_until_false(condition, seconds):
     """Return True as soon as the condition is false, or False if it still holds after this many seconds."""
     end = time.monotonic() + seconds
     while condition():

@@ -9,7 +9,7 @@ S = 1_000_000_000
 PHASES = {"healthy": 0, "fault": 2, "heal": 40, "settle": 41, "final": 45, "down": 50, "end": 51}
 
 
-class Script:
+class RunBuilder:
     """A run on n1, n2, ...; process p is a client of node p + 1. Times are seconds."""
 
     def __init__(self, workload, target="quorum_store", nodes=3, **plan):
@@ -66,9 +66,9 @@ class Script:
         return folder
 
 
-def lossy_set(kept=10, **plan):
+def build_lossy_set(kept=10, **plan):
     """Build a run with twenty adds, one per second from 3 s on. The final reads have only the first `kept`."""
-    script = Script("set", **plan)
+    script = RunBuilder("set", **plan)
     for element in range(20):
         script.op(3 + element, element % 3, "add", element)
     for process in range(len(script.nodes)):
@@ -76,13 +76,13 @@ def lossy_set(kept=10, **plan):
     return script
 
 
-def command(capsys, *arguments):
+def run_cli(capsys, *arguments):
     """Run a command in this process. Return (exit code, stdout with wrapped lines joined, stderr)."""
     code = guarded([str(argument) for argument in arguments])
     out, err = capsys.readouterr()
     return code, out.replace("\n" + " " * 16, " "), err
 
 
-def line(text, label):
+def get_verdict_line(text, label):
     """Return the text after a label in a verdict, or "" if it has no such line."""
     return next((each[16:] for each in text.splitlines() if each.startswith(f"  {label} ")), "")

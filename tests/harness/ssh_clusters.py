@@ -7,7 +7,7 @@ from tests.harness.runs import splitbrain
 ALL = "n1,n2,n3"
 
 
-def why_not():
+def check_docker():
     """Return why Docker is unavailable, or "" if it is available."""
     try:
         docker.from_env(timeout=5).close()
@@ -16,7 +16,7 @@ def why_not():
     return ""
 
 
-def said_by(hosts, *arguments, **env):
+def run_doctor(hosts, *arguments, **env):
     """Run `doctor` on the hosts. Return (its output on one line, its exit code)."""
     done = splitbrain("doctor", *arguments, env={**hosts.env, "COLUMNS": "1000", **env})
     return " ".join((done.stdout + done.stderr).split()), done.returncode

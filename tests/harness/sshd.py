@@ -17,19 +17,19 @@ LIMIT_S = 20.0
 PASSPHRASE = "open sesame"
 
 
-def why_not():
+def check_openssh():
     """Return why no sshd can be started here, or "" if one can."""
     missing = [name for name in ("ssh", "ssh-keygen", "ssh-agent", "ssh-add") if shutil.which(name) is None]
     return ", ".join([*missing, *([] if PROGRAM else ["sshd"])]) and "no openssh-server and openssh-client here"
 
 
-def free_port():
+def find_free_port():
     """Return a loopback port that is currently unused."""
     with socket.create_server(("127.0.0.1", 0)) as server:
         return server.getsockname()[1]
 
 
-def until(there, what):
+def wait_until(there, what):
     """Wait for a condition."""
     deadline = time.monotonic() + LIMIT_S
     while not there():
@@ -37,13 +37,13 @@ def until(there, what):
         time.sleep(0.01)
 
 
-def answers(port, address="127.0.0.1"):
+def is_ssh_listening(port, address="127.0.0.1"):
     with contextlib.suppress(OSError), socket.create_connection((address, port), 1) as connection:
         return connection.recv(4) == b"SSH-"
     return False
 
 
-class Lab:
+class SshSandbox:
     """A folder with keys and a HOME, and the sshd and ssh-agent processes that were started for it."""
 
     def __init__(self, folder):
@@ -74,7 +74,7 @@ class Lab:
         """Start a daemon and return its port."""
         if os.geteuid() == 0:
             Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # its privilege separation directory
-        port = free_port()
+        port = find_free_port()
         authorized = self.folder / f"authorized-{port}"
         authorized.write_text("".join(f"{self.public(name)}\n" for name in lets_in))
         config = self.folder / f"sshd-{port}"
@@ -92,7 +92,7 @@ class Lab:
         log = self.folder / f"log-{port}"
         process = subprocess.Popen([PROGRAM, "-D", "-f", config, "-E", log], stdin=subprocess.DEVNULL)
         self._processes.append(process)
-        until(lambda: process.poll() is None and answers(port, address), lambda: log.read_text())
+        wait_until(lambda: process.poll() is None and is_ssh_listening(port, address), lambda: log.read_text())
         return port
 
     def agent(self, *names):
@@ -101,7 +101,7 @@ class Lab:
         asked.write_text(f"#!/bin/sh\necho '{PASSPHRASE}'\n")
         asked.chmod(0o700)
         self._processes.append(subprocess.Popen(["ssh-agent", "-D", "-a", path], stdout=subprocess.DEVNULL))
-        until(path.exists, "no agent")
+        wait_until(path.exists, "no agent")
         asks = {"SSH_ASKPASS": str(asked), "SSH_ASKPASS_REQUIRE": "force"}
         for name in names:
             self.run("ssh-add", "-q", self.folder / name, env={**os.environ, **asks, "SSH_AUTH_SOCK": str(path)})

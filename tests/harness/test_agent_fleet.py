@@ -6,32 +6,32 @@ import signal
 
 import pytest
 
-from splitbrain.harness.plane import ClockChange
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.planes.fleet import AgentFleet, mechanisms, merge, shares
-from splitbrain.harness.planes.fleet_links import SHARED
-from splitbrain.harness.planes.link import AgentGone, Refused
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.fleet import AgentFleet, merge_mechanisms, merge_evidence, split_command
+from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
+from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentError
 from testkit.nemeses.lab import NET, needs_lab
-from tests.nemeses.host_lab import Bare, Hosts
+from tests.nemeses.host_lab import HostsWithoutTools, Hosts
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 NODES = ["n1", "n2", "n3"]
 
 
-def test_a_pair_goes_where_it_ends_and_a_node_to_its_own_agent():
+def test_pairs_go_to_the_receivers_agent_and_nodes_to_their_own():
     places = {node: {"pids": [i]} for i, node in enumerate(NODES)}
-    cut = shares("cut", {"token": "1", "pairs": [["n1", "n2"], ["n3", "n2"], ["n2", "n1"]], "nodes": places}, NODES)
+    cut = split_command("cut", {"token": "1", "pairs": [["n1", "n2"], ["n3", "n2"], ["n2", "n1"]], "nodes": places}, NODES)
     assert {node: share["pairs"] for node, share in cut.items()} == {"n1": [["n2", "n1"]], "n2": [["n1", "n2"], ["n3", "n2"]]}
     assert all(share["nodes"] == places for share in cut.values())  # it must know both ends
     clocks = {"n1": {"offset_ns": 1}, "n3": {"offset_ns": 2}}
-    skew = shares("skew", {"token": "1", "clocks": clocks, "nodes": {"n1": {}, "n3": {}}}, NODES)
+    skew = split_command("skew", {"token": "1", "clocks": clocks, "nodes": {"n1": {}, "n3": {}}}, NODES)
     assert skew == {node: {"token": "1", "clocks": {node: clocks[node]}, "nodes": {node: {}}} for node in ("n1", "n3")}
-    assert shares("undo", {"token": "1"}, NODES) == {node: {"token": "1"} for node in NODES}
+    assert split_command("undo", {"token": "1"}, NODES) == {node: {"token": "1"} for node in NODES}
 
 
-def test_evidence_of_several_is_in_place_if_everywhere_and_exercised_if_anywhere():
-    merged = merge(
+def test_merged_evidence_is_verified_if_everywhere_and_exercised_if_anywhere():
+    merged = merge_evidence(
         {
             "n1": {
                 "mechanism": "a",
@@ -47,11 +47,11 @@ def test_evidence_of_several_is_in_place_if_everywhere_and_exercised_if_anywhere
     )
     shown = {"mechanism": "a | b", "in_place": False, "exercised": True, "nodes": {"n1": 1, "n2": 2}, "took_ms": 3.0, "pairs": [1, 2]}
     assert merged == {**shown, "applied": {"n1": 7}, "why": "w"}
-    assert merge({"n1": {"traces": ["x"]}, "n2": {"traces": []}}) == {"traces": ["n1: x"]}
+    assert merge_evidence({"n1": {"traces": ["x"]}, "n2": {"traces": []}}) == {"traces": ["n1: x"]}
 
 
-def test_what_one_host_cannot_do_the_fleet_cannot():
-    found = mechanisms(
+def test_mechanism_is_unsupported_if_one_host_lacks_it():
+    found = merge_mechanisms(
         {
             "n1": {"links": {"name": "nft", "works": True}, "clock": {"name": "vDSO", "works": True}},
             "n2": {
@@ -64,7 +64,7 @@ def test_what_one_host_cannot_do_the_fleet_cannot():
     assert found["clock"] == {"works": False, "why": "n2: no ptrace", "mend": "root"}
 
 
-async def test_a_refusal_and_a_loss_name_the_host():
+async def test_agent_errors_name_the_host():
     class Link:
         def __init__(self, error):
             self.error, self.gone = error, asyncio.Event()
@@ -74,7 +74,7 @@ async def test_a_refusal_and_a_loss_name_the_host():
                 raise self.error
             return {"in_place": True}
 
-    for error in (Refused("no"), AgentGone("gone")):
+    for error in (AgentError("no"), AgentGone("gone")):
         fleet = AgentFleet(["n1", "n2"], list, list)
         fleet._links = {"n1": Link(None), "n2": Link(error)}
         with pytest.raises(type(error), match=f"n2: {error}"):
@@ -83,7 +83,7 @@ async def test_a_refusal_and_a_loss_name_the_host():
 
 
 @pytest.mark.parametrize("refuses", ["", "pause", "disk"])
-async def test_all_hosts_stand_still_before_the_first_disk_goes_dark_and_go_on_if_one_refuses(refuses):
+async def test_power_fault_pauses_all_hosts_first_and_resumes_them_on_error(refuses):
     said = []
 
     class Link:
@@ -94,14 +94,14 @@ async def test_all_hosts_stand_still_before_the_first_disk_goes_dark_and_go_on_i
             await asyncio.sleep(0.01 if self.name == "n2" else 0)  # the slower host
             said.append((do, self.name, fields["token"]))
             if do == refuses and self.name == "n1":
-                raise Refused("no")
+                raise AgentError("no")
             return {"in_place": True, "nodes": {self.name: {}}}
 
     fleet = AgentFleet(["n1", "n2", "n3"], list, list)
     fleet._links = {name: Link(name) for name in ("n1", "n2", "n3")}
     asked = fleet.call("disk", token="7", what={"power": {"journal": "lost"}}, nodes={"n1": {}, "n2": {}})
     if refuses:
-        with pytest.raises(Refused, match="n1: no"):
+        with pytest.raises(AgentError, match="n1: no"):
             await asked
     else:
         assert (await asked)["nodes"] == {"n1": {}, "n2": {}}
@@ -129,7 +129,7 @@ async def plane(hosts, monkeypatch):
 
 
 @needs_lab
-async def test_a_cut_begins_on_all_hosts_at_once_and_is_seen_from_outside(hosts, plane):
+async def test_partition_starts_on_all_hosts_and_is_visible_to_nodes(hosts, plane):
     assert (await plane.mechanisms())["links"].name == "nft set at the receiver"
     pairs = [("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")]
     evidence = await plane.cut("1", pairs)
@@ -145,7 +145,7 @@ async def test_a_cut_begins_on_all_hosts_at_once_and_is_seen_from_outside(hosts,
 
 
 @needs_lab
-async def test_overlapping_cuts_and_faults_on_several_hosts(hosts, plane):
+async def test_overlapping_faults_on_several_hosts_are_undone_separately(hosts, plane):
     assert (await plane.cut("1", [("n1", "n2")]))["in_place"]
     assert (await plane.cut("2", [("n1", "n2"), ("n3", "n2")]))["in_place"]
     skewed = await plane.skew("3", {"n1": ClockChange(offset_ns=3_000_000_000), "n3": ClockChange(offset_ns=-1_000_000_000)})
@@ -159,8 +159,8 @@ async def test_overlapping_cuts_and_faults_on_several_hosts(hosts, plane):
 
 
 @needs_lab
-async def test_a_cut_of_a_host_from_itself_is_refused(hosts, plane):
-    as_n2 = [[SHARED, NET + "2"]]  # n1 claims the address of the host that should not hear it
+async def test_partition_of_a_host_from_itself_is_refused(hosts, plane):
+    as_n2 = [[PEER_NETWORK, NET + "2"]]  # n1 claims the address of the host that should not hear it
     places = {node: {**(await hosts.place(node))._asdict(), "addresses": as_n2} for node in ("n1", "n2")}
     answer = await hosts.fleet.call("cut", token="9", pairs=[["n1", "n2"]], nodes=places)
     assert not answer["in_place"] and "an address of the receiving host itself" in answer["why"]
@@ -169,7 +169,7 @@ async def test_a_cut_of_a_host_from_itself_is_refused(hosts, plane):
 
 
 @needs_lab
-async def test_a_lost_agent_takes_the_fleet_along_and_a_new_one_takes_over(hosts, plane):
+async def test_losing_one_agent_replaces_the_whole_fleet(hosts, plane):
     await plane.cut("1", [("n1", "n2"), ("n2", "n1")])
     os.kill(hosts.fleet.pids["n2"][0], signal.SIGKILL)
     await asyncio.wait_for(hosts.fleet.gone.wait(), 3)
@@ -180,8 +180,8 @@ async def test_a_lost_agent_takes_the_fleet_along_and_a_new_one_takes_over(hosts
 
 
 @needs_lab
-async def test_without_nft_the_receivers_rules_cut_and_the_controllers_peer_is_refused(hosts, monkeypatch):
-    monkeypatch.setattr(hosts, "argv", lambda node: Bare.argv(hosts, node))
+async def test_without_nft_policy_rules_partition_and_spare_the_controller(hosts, monkeypatch):
+    monkeypatch.setattr(hosts, "argv", lambda node: HostsWithoutTools.argv(hosts, node))
     made = AgentPlane(hosts, lambda *_: None, lambda line: None)
     await made.open()
     try:

@@ -7,19 +7,19 @@ from pathlib import Path
 import docker
 import pytest
 
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.nemeses.agent.clock.clocks import is_patched
-from testkit.harness.docker_clusters import make, why_not
+from testkit.harness.docker_clusters import make_cluster, docker_unavailable_reason
 from testkit.harness.docker_target import Echo
-from tests.harness.manual_faults import CONNECT, hand, until
+from tests.harness.manual_faults import CONNECT, manual_fault, until
 
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
     pytest.mark.docker,
-    pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker"),
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
 ]
 SERVE = """echo '{"me": "x", "peers": {}, "data": "/tmp"}' > /tmp/c; exec python3 -I -u /splitbrain/files/node.py /tmp/c"""
 
@@ -79,9 +79,9 @@ def pid(container):
     return container.attrs["State"]["Pid"]
 
 
-async def test_what_strikes_processes_strikes_a_sidecar_alone(project):
+async def test_process_fault_affects_only_the_selected_sidecar(project):
     for kind, struck in (("pause", lambda container: state(container) == "T"), ("clock", lambda container: is_patched(pid(container)))):
-        one = hand(containers(project), kind, 60.0, nodes=["side"])
+        one = manual_fault(containers(project), kind, 60.0, nodes=["side"])
         running = asyncio.ensure_future(one.run())
         assert await until(lambda one=one: one.result.in_place)
         assert (struck(project["side"]), struck(project["a"])) == (True, False)
@@ -89,11 +89,11 @@ async def test_what_strikes_processes_strikes_a_sidecar_alone(project):
         assert (await running).exit_code == 0
 
 
-async def test_a_cut_names_who_is_struck_with_it_and_who_cannot_be(project):
+async def test_partition_reports_co_affected_and_skipped_containers(project):
     a, b, side = project["a"], project["b"], project["side"]
     for name, network in (("far", "bridge"), ("alone", "none")):
         project["run"](name, ["sleep", "600"], network)
-    one = hand([*containers(project), project["far"], project["alone"]], "partition", 60.0, shape="split", nodes=["a"])
+    one = manual_fault([*containers(project), project["far"], project["alone"]], "partition", 60.0, shape="split", nodes=["a"])
     running = asyncio.ensure_future(one.run())
     assert await until(lambda: one.result.in_place)
     names = {label.split("_")[1]: node for node, label in one.result.nodes.items()}
@@ -104,9 +104,9 @@ async def test_a_cut_names_who_is_struck_with_it_and_who_cannot_be(project):
     assert (await running).exit_code == 0 and reaches(a, b)
 
 
-async def test_who_is_down_when_others_are_cut_comes_back_cut(project, tmp_path):
+async def test_node_that_is_down_during_a_partition_comes_back_isolated(project, tmp_path):
     a, b, c = (project[name] for name in "abc")
-    cluster = make(tmp_path, f"away{os.getpid()}", attach=Attach(containers=(a.name, b.name, c.name)))
+    cluster = make_cluster(tmp_path, f"away{os.getpid()}", attach=Attach(containers=(a.name, b.name, c.name)))
     try:
         await cluster.up()
         await cluster.kill(["n2"])  # it has no address now
@@ -121,19 +121,19 @@ async def test_who_is_down_when_others_are_cut_comes_back_cut(project, tmp_path)
         await cluster.down()
 
 
-async def test_who_cannot_outlive_the_target_is_named_and_started_again(project):
-    told = await hand(containers(project), "kill", nodes=["a"]).run()
+async def test_dependent_container_is_reported_and_restarted(project):
+    told = await manual_fault(containers(project), "kill", nodes=["a"]).run()
     assert told.exit_code == 0, told
     names = {label.split("_")[1]: node for node, label in told.nodes.items()}
     assert set(told.evidence["nodes"]) == {names["a"], names["side"]}
     assert state(project["side"]) == "S" and reaches(project["side"], project["b"])
-    told = await hand([project["a"], project["b"]], "kill", nodes=["a"]).run()  # the sidecar is none of the nodes: it is spared
+    told = await manual_fault([project["a"], project["b"]], "kill", nodes=["a"]).run()  # the sidecar is none of the nodes: it is spared
     assert not told.in_place and "it is not a node" in told.why and state(project["side"]) == "S"
 
 
-async def test_a_job_that_ends_meanwhile_is_not_done_twice(project):
+async def test_job_that_finishes_during_a_fault_is_not_restarted(project):
     project["run"]("job", ["python3", "-c", "import time; time.sleep(4)"])
-    one = hand([project["b"], project["job"]], "pause", 60.0, nodes=["b"])
+    one = manual_fault([project["b"], project["job"]], "pause", 60.0, nodes=["b"])
     running = asyncio.ensure_future(one.run())
     assert await until(lambda: one.result.in_place)
     assert await until(lambda: state(project["job"]) == "")

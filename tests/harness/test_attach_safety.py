@@ -7,15 +7,15 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.cluster import Attach, Place
+from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
 from splitbrain.harness.clusters.docker.attach import find_nodes
 from splitbrain.harness.clusters.docker.helper import agent_argv
-from splitbrain.harness.clusters.docker.look import Seen, _writable
-from splitbrain.harness.clusters.docker.nodes import REMOVED, Nodes
-from splitbrain.harness.errors import SetupError, Unsupported, UsageError
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.target import Node
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, _writable_mounts
+from splitbrain.harness.clusters.docker.nodes import REMOVED, NodeContainers
+from splitbrain.harness.core.errors import SetupError, Unsupported, UsageError
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.target import Node
 
 pytestmark = pytest.mark.cluster
 
@@ -29,7 +29,7 @@ class Host:
     run_id, links, nodes = "t", None, ()
 
     async def place(self, node):
-        return Place([7], "", [("net", "10.0.0.1")], not_its="" if node == "n1" else "it uses the network of its host")
+        return NodeLocation([7], "", [("net", "10.0.0.1")], not_its="" if node == "n1" else "it uses the network of its host")
 
 
 def plane(calls):
@@ -55,14 +55,14 @@ def plane(calls):
     ],
     ids=["cut", "shape", "reset", "flap", "dns"],
 )
-async def test_no_fault_of_links_reaches_an_agent_where_links_are_the_hosts(strike):
+async def test_link_faults_on_the_host_network_never_reach_the_agent(strike):
     calls = []
     with pytest.raises(Unsupported, match="n2: it uses the network of its host"):
         await strike(plane(calls))
     assert calls == []
 
 
-async def test_processes_of_such_a_node_can_be_stopped_all_the_same():
+async def test_node_on_the_host_network_can_still_be_paused():
     calls = []
     assert (await plane(calls).pause("1", ["n2"]))["in_place"] and calls == ["pause"]
 
@@ -78,24 +78,24 @@ async def test_processes_of_such_a_node_can_be_stopped_all_the_same():
         ({"on_host": False, "guest_of": "", "addresses": (), "running": False}, ""),  # it is down
     ],
 )
-def test_whose_links_a_container_uses(seen, says):
+def test_shared_links_are_explained(seen, says):
     nodes = SimpleNamespace(snapshots={"n1": SimpleNamespace(container="c1")}, _by_name={"n1": SimpleNamespace(label="web-1")})
-    why = Nodes.explain_shared_links(nodes, SimpleNamespace(**{"running": True, "addresses": [("net", "10.0.0.1")], **seen}))
+    why = NodeContainers.explain_shared_links(nodes, SimpleNamespace(**{"running": True, "addresses": [("net", "10.0.0.1")], **seen}))
     assert (says in why) if says else why == ""
 
 
-def test_the_disk_of_a_volume_is_slowed_before_that_of_a_folder_of_the_host():
+def test_volumes_come_before_host_folders():
     mounts = [("bind", "/app", True), ("volume", "/var/lib/db", True), ("volume", "/etc/ro", False), ("volume", "/extra", True)]
     shown = [{"Type": kind, "Destination": where, "RW": writable} for kind, where, writable in mounts]
-    assert _writable(shown) == ("/extra", "/var/lib/db", "/app")
+    assert _writable_mounts(shown) == ("/extra", "/var/lib/db", "/app")
 
 
-def test_names_from_users_are_never_part_of_a_command():
+def test_user_supplied_names_are_never_part_of_a_command():
     argv = agent_argv("ab12", {"splitbrain.attached": EVIL}, [EVIL])
     assert all("touch" not in part for part in json.loads(argv[-1])["command"])
 
 
-def test_labels_that_are_commands_are_only_compared():
+def test_labels_with_shell_syntax_are_only_compared():
     def container(name, **labels):
         return {"Names": [f"/{name}"], "Id": name * 12, "State": "running", "Labels": labels}
 
@@ -114,9 +114,9 @@ def test_labels_that_are_commands_are_only_compared():
         find_nodes(Engine(), Attach(containers=(EVIL,)))
 
 
-def test_a_container_that_its_owner_removes_is_down_and_may_come_again():
+def test_removed_container_counts_as_down_and_may_be_recreated():
     """During `docker compose up --force-recreate` the container is briefly missing, and that must not end the run."""
-    there = Seen("c1", True, False, 7, None, "running", False, (), {}, {}, False, "")
+    there = ContainerSnapshot("c1", True, False, 7, None, "running", False, (), {}, {}, False, "")
     answers = [there, NotFound("no such container"), there]
 
     def look(name):
@@ -125,7 +125,7 @@ def test_a_container_that_its_owner_removes_is_down_and_may_come_again():
             raise found
         return found
 
-    nodes, node = object.__new__(Nodes), Node("n1", 0, label="web-1")
+    nodes, node = object.__new__(NodeContainers), Node("n1", 0, label="web-1")
     nodes._engine, nodes._created, nodes.snapshots = SimpleNamespace(translate_errors=lambda what: contextlib.nullcontext()), None, {}
     nodes._inspector = SimpleNamespace(inspect=look)
     assert nodes.inspect(node).running

@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.errors import EXIT_UNKNOWN
+from splitbrain.harness.core.errors import EXIT_UNKNOWN
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.store.plan import Plan
 
@@ -32,7 +32,7 @@ def begun(monkeypatch):
 
 
 @pytest.mark.parametrize("number", batch.SIGNALS)
-def test_what_comes_while_a_run_begins_reaches_it_as_sigterm(begun, monkeypatch, number):
+def test_signal_during_child_start_is_forwarded_as_sigterm(begun, monkeypatch, number):
     begin = subprocess.Popen
 
     def begin_and_be_told(command, **options):
@@ -45,13 +45,13 @@ def test_what_comes_while_a_run_begins_reaches_it_as_sigterm(begun, monkeypatch,
     before = signal.signal(number, signal.default_int_handler)  # under nohup a signal is ignored, and so it would be here
     try:
         with pytest.raises(KeyboardInterrupt):
-            batch.run_apart(PLAN)
+            batch.run_in_subprocess(PLAN)
     finally:
         signal.signal(number, before)
     assert [child.wait(5) for child in begun] == [-signal.SIGTERM]
 
 
-def test_a_run_that_outlives_its_deadline_is_ended_and_is_no_interruption(begun, monkeypatch):
+def test_run_past_its_deadline_is_terminated_and_reported_as_unknown(begun, monkeypatch):
     monkeypatch.setattr(batch, "SLACK_S", 0.1 - PLAN.healthy - PLAN.time_limit - PLAN.check_timeout)
-    assert batch.run_apart(PLAN) == (EXIT_UNKNOWN, {}, "the run did not end within 0.1 s")
+    assert batch.run_in_subprocess(PLAN) == (EXIT_UNKNOWN, {}, "the run did not end within 0.1 s")
     assert [child.returncode for child in begun] == [-signal.SIGTERM]

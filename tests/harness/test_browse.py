@@ -12,9 +12,9 @@ import zipfile
 import pytest
 
 from splitbrain.__main__ import guarded
-from splitbrain.harness.browse.listing import Row, as_csv
+from splitbrain.harness.cli.web.listing import Row, format_csv
 from splitbrain.harness.store.plan import Plan, write_plan
-from testkit.harness.stored_runs import stored
+from testkit.harness.stored_runs import write_stored_run
 
 RUN, OTHER, LIVE = "20260101T000000-x-abcdef", "20260102T000000-x-abcdee", "20260103T000000-x-abcded"
 
@@ -25,7 +25,7 @@ def store(tmp_path_factory):
     store = tmp_path_factory.mktemp("browse") / "store"
     (store.parent / "secret").write_text("secret")
     for name in (RUN, OTHER):
-        folder = stored(store / name, 400)
+        folder = write_stored_run(store / name, 400)
         assert guarded(["show", str(folder), "--json"]) == 1
         (folder / "link").symlink_to(store.parent / "secret")
     return store
@@ -49,13 +49,13 @@ def get(store):
     server.wait()
 
 
-def test_the_table_has_every_run_with_its_first_sentence(get):
+def test_index_lists_every_run_with_its_verdict(get):
     text = get("/")[1].decode()
     assert text.index(OTHER) < text.index(RUN) and text.count('<td class="invalid">invalid</td>') == 2
     assert "2026-01-01 00:00:00" in text and "a read returned a value that had been overwritten" in text
 
 
-def test_a_run_has_its_page_its_files_and_a_comparison(get, store):
+def test_run_has_a_report_a_zip_and_a_comparison(get, store):
     assert "What happened" in get(f"/run/{RUN}")[1].decode()
     with zipfile.ZipFile(io.BytesIO(get(f"/run/{RUN}/zip")[1])) as packed:
         assert {f"{RUN}/history.jsonl", f"{RUN}/results.json"} <= set(packed.namelist()) and f"{RUN}/link" not in packed.namelist()
@@ -68,18 +68,18 @@ def test_a_run_has_its_page_its_files_and_a_comparison(get, store):
 @pytest.mark.parametrize(
     "path", ["/run/..", "/run/%2e%2e%2fsecret", "/run/../secret", "/run/latest", "/run/x", "/run/x/zip", "/compare?run=x&run=y"]
 )
-def test_nothing_else_is_served(get, path):
+def test_other_paths_return_404(get, path):
     status, body = get(path)
     assert status == 404 and b"secret" not in body
 
 
 @pytest.mark.parametrize(("host", "code"), [("evil.example", 400), ("127.0.0.1:8321", 200), ("[::1]:8321", 200), ("localhost", 200)])
-def test_only_names_of_this_machine_are_answered(get, host, code):
+def test_only_local_host_names_are_accepted(get, host, code):
     assert get("/", host)[0] == code
 
 
-def test_a_run_that_is_written_is_followed(get, store):
-    folder = stored(store / LIVE, 400)
+def test_state_follows_a_run_in_progress(get, store):
+    folder = write_stored_run(store / LIVE, 400)
     events = [json.loads(line) for line in (folder / "events.jsonl").read_text().splitlines()]
     (folder / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events if event.get("phase") not in ("heal", "end")))
     lines = (folder / "history.jsonl").read_text().splitlines()
@@ -100,14 +100,14 @@ def test_a_run_that_is_written_is_followed(get, store):
     assert told == [1, 2, 2, 1]  # a heal ends its own fault alone
 
 
-def test_a_store_that_is_not_there_and_a_port_that_is_taken(tmp_path, capsys):
+def test_missing_store_is_a_usage_error(tmp_path, capsys):
     assert guarded(["serve", "--store", str(tmp_path / "no")]) == 254
     assert "there is no store" in capsys.readouterr().err
 
 
-def test_no_cell_of_the_table_is_a_formula(get):
+def test_csv_export_escapes_formulas(get):
     rows = list(csv.reader(io.StringIO(get("/runs.csv")[1].decode())))
     assert rows[0][0] == "name" and {RUN, OTHER} <= {row[0] for row in rows}
     cells = ("=1+1", "+1", "-1", "@SUM(1)", "\t=1+1", 7, "a,b", '=HYPERLINK("http://x")')
-    (_, row) = csv.reader(io.StringIO(as_csv([Row(*cells)])))
+    (_, row) = csv.reader(io.StringIO(format_csv([Row(*cells)])))
     assert row == ["'=1+1", "'+1", "'-1", "'@SUM(1)", "\\t=1+1", "7", "a,b", '\'=HYPERLINK("http://x")']

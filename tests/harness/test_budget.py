@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.judge.budget import Job, run_jobs
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.core.verdict import Verdict
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -47,7 +47,7 @@ def good():
         (dies, "signal 9"),
     ],
 )
-def test_a_lost_checker_is_unknown_and_loses_nobody_elses_result(bad, says):
+def test_failing_checker_is_unknown_and_others_keep_their_verdicts(bad, says):
     start = time.monotonic()
     verdicts = run_jobs([Job("good", good), Job("bad", bad), Job("last", good)], timeout_s=1, memory_mb=200)
     assert list(verdicts) == ["good", "bad", "last"]
@@ -57,6 +57,6 @@ def test_a_lost_checker_is_unknown_and_loses_nobody_elses_result(bad, says):
     assert time.monotonic() - start < 8
 
 
-def test_a_verdict_larger_than_a_pipe_comes_back_whole():
+def test_verdict_larger_than_pipe_buffer_arrives_complete():
     verdicts = run_jobs([Job("big", lambda: Verdict(True, facts={"text": "x" * 3_000_000}))], timeout_s=10, memory_mb=500)
     assert len(verdicts["big"].facts["text"]) == 3_000_000

@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from splitbrain.harness import busy
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.planes import link as agent_link
+from splitbrain.harness.core.util import deadlines
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.clusters.backends import agent_link
 from testkit import virtual_time
 
 SLOW_AGENT = """
@@ -23,23 +23,23 @@ for line in sys.stdin:
 def load(monkeypatch):
     """Fake the load of a machine with two CPUs; tests set load[0]."""
     value = [0.0]
-    monkeypatch.delenv(busy.VARIABLE, raising=False)
-    monkeypatch.setattr(busy, "measure_load", lambda: value[0])
-    monkeypatch.setattr(busy.os, "cpu_count", lambda: 2)
+    monkeypatch.delenv(deadlines.SLOWDOWN_VARIABLE, raising=False)
+    monkeypatch.setattr(deadlines, "measure_load", lambda: value[0])
+    monkeypatch.setattr(deadlines.os, "cpu_count", lambda: 2)
     return value
 
 
 @pytest.mark.parametrize(("runnable", "limit_s"), [(0.2, 20), (4, 20), (24, 120), (500, 200)])
 def test_limits_grow_with_the_load_up_to_a_maximum(load, runnable, limit_s):
     load[0] = runnable
-    assert busy.stretch(20) == limit_s
+    assert deadlines.scale_limit(20) == limit_s
 
 
 def test_a_deadline_is_extended_by_load_that_begins_after_its_start(load):
     async def main():
         asyncio.get_running_loop().call_later(5, load.__setitem__, 0, 12)
-        assert await busy.Deadline(10).run(asyncio.sleep(25, "done")) == "done"
-        deadline, step = busy.Deadline(10), asyncio.ensure_future(asyncio.sleep(35))
+        assert await deadlines.Deadline(10).run(asyncio.sleep(25, "done")) == "done"
+        deadline, step = deadlines.Deadline(10), asyncio.ensure_future(asyncio.sleep(35))
         with pytest.raises(TimeoutError):
             await deadline.run(step)
         assert deadline.limit_s == 30 and step.cancelled()
@@ -49,9 +49,9 @@ def test_a_deadline_is_extended_by_load_that_begins_after_its_start(load):
 
 @pytest.mark.parametrize("text", ["fast", "0", "11", "nan"])
 def test_an_invalid_factor_is_refused(monkeypatch, text):
-    monkeypatch.setenv(busy.VARIABLE, text)
+    monkeypatch.setenv(deadlines.SLOWDOWN_VARIABLE, text)
     with pytest.raises(UsageError, match="not a number from 1 to 10"):
-        busy.stretch(1)
+        deadlines.scale_limit(1)
 
 
 async def test_a_slow_agent_is_not_given_up_on_a_busy_machine(monkeypatch):

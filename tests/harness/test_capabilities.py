@@ -4,10 +4,10 @@ from typing import ClassVar
 
 import pytest
 
-from splitbrain.harness.capabilities import Counter, RemovableSet, Set, client_of, missing
-from splitbrain.harness.cli.show_command import show_command
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.setup import served
+from splitbrain.harness.core.protocols.capabilities import Counter, RemovableSet, Set, client_of, missing
+from splitbrain.harness.cli.commands.show_command import show_command
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.store.resolve import list_supported_workloads
 
 
 class Client:
@@ -29,7 +29,7 @@ class Client:
         return 7
 
 
-def test_methods_of_one_name_are_told_apart():
+def test_capabilities_with_the_same_method_name_map_to_different_methods():
     assert missing(Client, Set) == missing(Client, Counter) == []
     assert client_of(Client(), Set).add("s", 1) == "inserted 1"
     assert client_of(Client(), RemovableSet).add("s", 1) == "inserted 1"
@@ -37,7 +37,7 @@ def test_methods_of_one_name_are_told_apart():
     assert counter.add("c", 1) == "added 1" and counter.value("c") == 7
 
 
-def test_a_client_without_such_names_stays_itself():
+def test_client_without_a_method_mapping_is_not_wrapped():
     class Plain:
         def add(self, name, element, ext=None): ...
 
@@ -48,7 +48,7 @@ def test_a_client_without_such_names_stays_itself():
 @pytest.mark.parametrize(
     ("table", "says"), [({Set: {"add": "insrt"}}, "no such method"), ({Set: {"ad": "insert"}}, "not a method of Set.*\n.*add, elements")]
 )
-def test_a_name_that_is_not_there_is_said(table, says):
+def test_unknown_name_in_method_mapping_is_a_usage_error(table, says):
     with pytest.raises(UsageError, match=f"(?s){says}"):
         missing(type("Typo", (Client,), {"capability_methods": table}), Set)
 
@@ -67,6 +67,6 @@ def test_show_lists_what_a_target_can_be_tested_for(capsys):
 
 
 def test_a_workload_that_fits_only_with_an_option_is_named_with_it():
-    assert served(type("Sql", (), {"transaction": lambda self, body, ext=None: None})) == [
+    assert list_supported_workloads(type("Sql", (), {"transaction": lambda self, body, ext=None: None})) == [
         f"{name} -w interactive=true" for name in ("bank", "list-append", "long-fork", "rw-register", "write-skew")
     ]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.__main__ import guarded
-from testkit.harness.stored_runs import stored
+from testkit.harness.stored_runs import write_stored_run
 
 TOP = Path(__file__).resolve().parents[2]
 VALID = [(0, "invoke", "write", 1), (0, "ok", "write", 1), (0, "invoke", "read", None), (0, "ok", "read", 1)]
@@ -57,7 +57,7 @@ def files(tmp_path):
         ("missing", 254, "cannot be read"),
     ],
 )
-def test_the_exit_code_is_the_verdicts(files, name, code, says):
+def test_exit_code_reflects_verdict(files, name, code, says):
     ended = splitbrain("check", files[name])
     assert (ended.returncode, "Traceback" in ended.stderr) == (code, False), ended.stderr
     assert says in (ended.stderr if code == 254 else ended.stdout)
@@ -74,7 +74,7 @@ def test_the_exit_code_is_the_verdicts(files, name, code, says):
         (["unreadable", "invalid", "valid"], 254),
     ],
 )
-def test_of_several_paths_the_worst_decides_and_json_has_a_line_each(files, given, code):
+def test_several_paths_give_worst_exit_code_and_one_json_line_each(files, given, code):
     ended = splitbrain("check", *(files[name] for name in given), "--json")
     objects = [json.loads(line) for line in ended.stdout.splitlines()]
     assert ended.returncode == code
@@ -83,7 +83,7 @@ def test_of_several_paths_the_worst_decides_and_json_has_a_line_each(files, give
     assert [found["valid"] for found in objects] == [by_name[name] for name in given]
 
 
-def test_json_has_the_fields_that_docs_name(files):
+def test_json_has_documented_fields(files):
     ended = splitbrain("check", files["lost"], files["unreadable"], "--json")
     found, error = (json.loads(line) for line in ended.stdout.splitlines())
     assert set(found) == FIELDS
@@ -102,7 +102,7 @@ def test_json_has_the_fields_that_docs_name(files):
     assert "Way out" in error["error"]
 
 
-def test_what_cannot_be_told_from_the_ops_asks_for_a_name(tmp_path, files):
+def test_unrecognised_ops_require_as_option(tmp_path, files):
     path = tmp_path / "odd.jsonl"
     path.write_text('{"type":"invoke","f":"frobnicate","process":0}\n{"type":"ok","f":"frobnicate","process":0}\n')
     ended = splitbrain("check", path)
@@ -111,7 +111,7 @@ def test_what_cannot_be_told_from_the_ops_asks_for_a_name(tmp_path, files):
     assert splitbrain("check", files["valid"], "--as", "set").returncode == 2  # sets have no op `write`
 
 
-def test_a_weaker_model_tolerates_a_stale_element_and_says_so(tmp_path):
+def test_weaker_model_allows_but_reports_stale_read(tmp_path):
     path = tmp_path / "stale.jsonl"
     reads = [(1, "invoke", "read", None), (1, "ok", "read", []), (1, "invoke", "read", None), (1, "ok", "read", [1])]
     path.write_text("".join(json.dumps({"process": p, "type": t, "f": f, "value": v}) + "\n" for p, t, f, v in [*UNREAD, *reads]))
@@ -124,9 +124,9 @@ def test_a_weaker_model_tolerates_a_stale_element_and_says_so(tmp_path):
     assert splitbrain("check", own, "--consistency", "sequential").returncode == 1
 
 
-def test_a_stored_run_is_judged_by_its_name(tmp_path, monkeypatch, capsys):
+def test_stored_run_can_be_given_by_name(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    run = stored(tmp_path / "store" / "20260101T000000-x-abcdef", 400)
+    run = write_stored_run(tmp_path / "store" / "20260101T000000-x-abcdef", 400)
     (tmp_path / "store" / "latest").symlink_to(run.name)
     assert guarded(["check", "latest"]) == guarded(["check", run.name]) == guarded(["check", str(run)]) != 254
     assert guarded(["explain", "latest"]) != 254 and guarded(["convert", "latest", "latest.edn"]) == 0

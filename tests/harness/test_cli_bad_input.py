@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.registry import names
+from splitbrain.harness.core.registry import list_registered
 
 TOP = Path(__file__).resolve().parents[2]
 
@@ -46,45 +46,45 @@ def place(tmp_path_factory):
     return folder
 
 
-STORE = "run quorum_store"
-BAD = {  # command line -> what the sentence must name
+RUN_COMMAND = "run quorum_store"
+BAD_COMMANDS = {  # command line -> what the sentence must name
     "--nonsense": "--nonsense",
     "frobnicate": "frobnicate",
     "run": "target",
-    f"{STORE} --bogus": "--bogus",
-    f"{STORE} --nodes x": "--nodes",
-    f"{STORE} --nodes 0": "--nodes 0",
-    f"{STORE} --rate 0": "--rate",
-    f"{STORE} --rate inf": "--rate",
-    f"{STORE} --time-limit nan": "--time-limit",
-    f"{STORE} --op-timeout 0": "--op-timeout",
-    f"{STORE} --timeout nan": "--timeout",
-    f"{STORE} --timeout -1": "--timeout",
-    f"{STORE} --memory 0": "--memory",
-    f"{STORE} --seed -7": "--seed",
-    f"{STORE} --concurrency lots": "lots",
-    f"{STORE} --nemesis earthquake": "earthquake",
-    f"{STORE} --nemesis kill --schedule torn.toml": "--schedule",
-    f"{STORE} --schedule missing.toml": "missing.toml",
-    f"{STORE} --schedule no-kind.toml": "'fire'",
-    f"{STORE} --containers a,b --schedule no-kind.toml": "'fire'",
-    f"{STORE} --schedule .": ".",
-    f"{STORE} --nodes 300": "--nodes 300",
-    f"{STORE} --service db": "--service",
-    f"{STORE} --compose x --label y=z": "--compose and --label",
+    f"{RUN_COMMAND} --bogus": "--bogus",
+    f"{RUN_COMMAND} --nodes x": "--nodes",
+    f"{RUN_COMMAND} --nodes 0": "--nodes 0",
+    f"{RUN_COMMAND} --rate 0": "--rate",
+    f"{RUN_COMMAND} --rate inf": "--rate",
+    f"{RUN_COMMAND} --time-limit nan": "--time-limit",
+    f"{RUN_COMMAND} --op-timeout 0": "--op-timeout",
+    f"{RUN_COMMAND} --timeout nan": "--timeout",
+    f"{RUN_COMMAND} --timeout -1": "--timeout",
+    f"{RUN_COMMAND} --memory 0": "--memory",
+    f"{RUN_COMMAND} --seed -7": "--seed",
+    f"{RUN_COMMAND} --concurrency lots": "lots",
+    f"{RUN_COMMAND} --nemesis earthquake": "earthquake",
+    f"{RUN_COMMAND} --nemesis kill --schedule torn.toml": "--schedule",
+    f"{RUN_COMMAND} --schedule missing.toml": "missing.toml",
+    f"{RUN_COMMAND} --schedule no-kind.toml": "'fire'",
+    f"{RUN_COMMAND} --containers a,b --schedule no-kind.toml": "'fire'",
+    f"{RUN_COMMAND} --schedule .": ".",
+    f"{RUN_COMMAND} --nodes 300": "--nodes 300",
+    f"{RUN_COMMAND} --service db": "--service",
+    f"{RUN_COMMAND} --compose x --label y=z": "--compose and --label",
     "fault kill --containers a --compose x": "--compose and --containers",
-    f"{STORE} --consistency sortof": "sortof",
-    f"{STORE} --cluster nowhere": "nowhere",
-    f"{STORE} --workload juggling": "juggling",
-    f"{STORE} --workload list-append": "Transactions",
-    f"{STORE} -w cas=true": "cas",
-    f"{STORE} -w bogus=1": "bogus",
-    f"{STORE} -o mode": "mode",
-    f"{STORE} -o bogus=1": "bogus",
-    f"{STORE} -o mode=strange": "strange",
-    f"{STORE} -o r=x": "r",
-    f"{STORE} -o r=env:SPLITBRAIN_NOT_SET": "SPLITBRAIN_NOT_SET",
-    f"{STORE} --store /proc/x": "/proc/x",
+    f"{RUN_COMMAND} --consistency sortof": "sortof",
+    f"{RUN_COMMAND} --cluster nowhere": "nowhere",
+    f"{RUN_COMMAND} --workload juggling": "juggling",
+    f"{RUN_COMMAND} --workload list-append": "Transactions",
+    f"{RUN_COMMAND} -w cas=true": "cas",
+    f"{RUN_COMMAND} -w bogus=1": "bogus",
+    f"{RUN_COMMAND} -o mode": "mode",
+    f"{RUN_COMMAND} -o bogus=1": "bogus",
+    f"{RUN_COMMAND} -o mode=strange": "strange",
+    f"{RUN_COMMAND} -o r=x": "r",
+    f"{RUN_COMMAND} -o r=env:SPLITBRAIN_NOT_SET": "SPLITBRAIN_NOT_SET",
+    f"{RUN_COMMAND} --store /proc/x": "/proc/x",
     "run nosuch": "nosuch",
     "run missing.toml": "missing.toml",
     "run torn.toml": "torn.toml",
@@ -129,18 +129,18 @@ def answers(place):
     """Run every bad command line, two at a time since Python's start-up dominates, and return the finished processes."""
     before = sorted(path.name for path in place.iterdir())
     with ThreadPoolExecutor(2) as pool:
-        done = dict(zip(BAD, pool.map(lambda line: splitbrain(place, *line.split()), BAD), strict=True))
+        done = dict(zip(BAD_COMMANDS, pool.map(lambda line: splitbrain(place, *line.split()), BAD_COMMANDS), strict=True))
     assert sorted(path.name for path in place.iterdir()) == before  # nothing was started, nothing is left
     return done
 
 
-@pytest.mark.parametrize("line", BAD)
-def test_bad_input_is_said_with_the_way_out(answers, line):
+@pytest.mark.parametrize("line", BAD_COMMANDS)
+def test_bad_input_gives_one_sentence_and_hint(answers, line):
     done = answers[line]
     assert done.returncode == 254, (done.stdout, done.stderr)
     stderr = done.stderr
     assert (
-        BAD[line] in stderr
+        BAD_COMMANDS[line] in stderr
         and "Traceback" not in stderr
         and "Error:" not in stderr.replace("ModuleNotFoundError:", "").replace("SyntaxError:", "")
     )
@@ -150,12 +150,12 @@ def test_bad_input_is_said_with_the_way_out(answers, line):
     assert done.stdout == ""
 
 
-def test_a_store_that_cannot_be_written_stops_the_tour_too(place):
+def test_demo_fails_cleanly_on_unwritable_store(place):
     done = splitbrain(place, "demo", "--quiet", "--store", "/proc/x")
     assert done.returncode == 254 and "/proc/x" in done.stderr and "Traceback" not in done.stderr
 
 
-@pytest.mark.skipif("docker" not in names("clusters"), reason="there is no cluster docker")
+@pytest.mark.skipif("docker" not in list_registered("clusters"), reason="there is no cluster docker")
 def test_no_docker_engine(place):
     done = splitbrain(place, "run", "quorum_store", "--cluster", "docker", DOCKER_HOST="unix:///nonexistent.sock")
     assert done.returncode == 254 and "Traceback" not in done.stderr
@@ -173,7 +173,7 @@ def test_no_command_shows_help(place):
     assert done.returncode == 0 and "Usage: splitbrain" in done.stdout + done.stderr
 
 
-def test_several_paths_the_worst_decides_and_each_is_one_json_object(place):
+def test_unreadable_path_among_several_exits_254_with_json_for_each(place):
     import json
 
     good = place / "good.jsonl"
@@ -187,7 +187,7 @@ def test_several_paths_the_worst_decides_and_each_is_one_json_object(place):
 
 
 OP = '{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":{"key":"k","value":1},"error":null,"node":"n1","ext":null}\n'
-KILLED = {  # what a killed run may have left -> exit code of check and of show
+KILLED_RUNS = {  # what a killed run may have left -> exit code of check and of show
     "nothing recorded": ({}, 254),
     "a header": ({"history.jsonl": '{"splitbrain":1}\n'}, 2),
     "a torn line, no events": ({"history.jsonl": '{"splitbrain":1}\n' + OP + '{"index":1,"ti'}, 2),
@@ -199,9 +199,9 @@ KILLED = {  # what a killed run may have left -> exit code of check and of show
 }
 
 
-@pytest.mark.parametrize("name", KILLED)
-def test_what_a_killed_run_left_is_judged_or_said(tmp_path, name):
-    files, code = KILLED[name]
+@pytest.mark.parametrize("name", KILLED_RUNS)
+def test_killed_run_gives_unknown_or_clear_error(tmp_path, name):
+    files, code = KILLED_RUNS[name]
     folder = tmp_path / "store" / "20260101T000000-quorum_store-aaaaaa"
     folder.mkdir(parents=True)
     (folder / "plan.toml").write_text('target = "quorum_store"\nworkload = "register"\nseed = 1\n')

@@ -8,13 +8,13 @@ import xml.etree.ElementTree as xml
 
 import pytest
 
-from splitbrain.harness.cluster import Place
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.report.chart import HEIGHT, WIDTH, line_chart, ticks
-from splitbrain.harness.report.panels.clocks import clock_picture, clock_table
-from splitbrain.harness.run.offsets import from_here, watch_clocks
+from splitbrain.harness.core.protocols.cluster import NodeLocation
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.report.chart import HEIGHT, WIDTH, draw_line_chart, choose_ticks
+from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clock_table
+from splitbrain.harness.run.clock_offsets import compute_offsets, watch_clocks
 from splitbrain.nemeses.agent.clock import vdso
-from splitbrain.nemeses.agent.clock.offsets import offsets
+from splitbrain.nemeses.agent.clock.offsets import measure_offsets
 
 MS, S = 1_000_000, 1_000_000_000
 
@@ -27,21 +27,21 @@ def process():
     started.communicate()
 
 
-def test_a_live_process_is_read_through_its_patch_and_a_dead_one_is_said(process):
+def test_offset_of_a_patched_process_is_read_and_missing_processes_are_reported(process):
     def read():
-        found = offsets({"n1": [process.pid], "n2": [], "n3": [2**22 + 1]})
+        found = measure_offsets({"n1": [process.pid], "n2": [], "n3": [2**22 + 1]})
         assert found["nodes"]["n2"] == {"why": "it has no process"} and found["nodes"]["n3"]["why"]
-        return from_here(found["nodes"], 0, 0)
+        return compute_offsets(found["nodes"], 0, 0)
 
     for asked in (0, 1500, -700):
         if asked:
-            vdso.apply(process.pid, vdso.Params(offset=asked * MS), 1)
+            vdso.install_patch(process.pid, vdso.Params(offset=asked * MS), 1)
         shown = read()
         low, high = shown["nodes"]["n1"]
         assert low <= asked <= high and set(shown["unread"]) == {"n2", "n3"}
 
 
-def test_the_clock_of_another_machine_is_within_what_the_round_trip_leaves_open():
+def test_remote_offset_is_bounded_by_the_round_trip():
     for seed in range(500):
         rng = random.Random(seed)
         machine, own = rng.randint(-S, S), rng.randint(-S, S)  # theirs against ours; the process against theirs
@@ -49,17 +49,17 @@ def test_the_clock_of_another_machine_is_within_what_the_round_trip_leaves_open(
         there = sent + rng.randint(0, 50 * MS)
         back = there + rng.randint(0, 50 * MS)
         read = {"low": own - 1000, "high": own + 1000, "now": there + machine, "boot": "another"}
-        low, high = from_here({"n1": read}, sent, back)["nodes"]["n1"]
+        low, high = compute_offsets({"n1": read}, sent, back)["nodes"]["n1"]
         assert low - 0.001 <= (machine + own) / MS <= high + 0.001
         assert high - low <= (back - sent) / MS + 0.004
 
 
-async def test_a_lost_agent_is_said_and_not_replaced_to_read_a_clock():
+async def test_lost_agent_is_reported_and_not_restarted_for_a_clock_reading():
     class Host:
         nodes, links = (), None
 
         async def place(self, node):
-            return Place(pids=(1,), netns="", addresses=())
+            return NodeLocation(pids=(1,), netns="", addresses=())
 
     plane, events = AgentPlane(Host(), None, None), asyncio.Queue()
     plane._link.gone.set()
@@ -70,33 +70,33 @@ async def test_a_lost_agent_is_said_and_not_replaced_to_read_a_clock():
     assert plane._restarts == 0
 
 
-def at(second, event, **fields):
+def make_event(second, event, **fields):
     return {"time": second * S, "event": event, **fields}
 
 
 EVENTS = [
-    at(0, "phase", phase="healthy"),
-    at(1, "offset", nodes={"n1": [-0.1, 0.1], "n2": [0.0, 0.2]}),
-    at(2, "phase", phase="fault"),
-    at(3, "offset", nodes={"n1": [999.9, 1000.1], "n2": [-20.0, 20.0]}),
-    at(4, "offset", nodes={"n1": [400.0, 401.0]}, unread={"n2": "it has no process"}),
-    at(5, "phase", phase="heal"),
-    at(6, "offset", nodes={"n1": [-300.2, -300.0], "n2": [-0.2, 0.0]}),
-    at(7, "phase", phase="settle"),
-    at(8, "offset", nodes={"n1": [-0.2, 0.2]}, unread={"n2": "it has no process"}),
+    make_event(0, "phase", phase="healthy"),
+    make_event(1, "offset", nodes={"n1": [-0.1, 0.1], "n2": [0.0, 0.2]}),
+    make_event(2, "phase", phase="fault"),
+    make_event(3, "offset", nodes={"n1": [999.9, 1000.1], "n2": [-20.0, 20.0]}),
+    make_event(4, "offset", nodes={"n1": [400.0, 401.0]}, unread={"n2": "it has no process"}),
+    make_event(5, "phase", phase="heal"),
+    make_event(6, "offset", nodes={"n1": [-300.2, -300.0], "n2": [-0.2, 0.0]}),
+    make_event(7, "phase", phase="settle"),
+    make_event(8, "offset", nodes={"n1": [-0.2, 0.2]}, unread={"n2": "it has no process"}),
 ]
 
 
 def test_the_table_has_the_largest_offset_of_each_node_before_during_and_after():
-    head, first, second = (line.split("  ") for line in clock_table(EVENTS))
+    head, first, second = (line.split("  ") for line in format_clock_table(EVENTS))
     assert [cell.strip() for cell in head if cell][1:] == ["before", "during", "after"]
     assert [cell.strip() for cell in first if cell] == ["n1", "+0.0 ± 0.1", "+1000.0 ± 0.1", "+0.0 ± 0.2"]
     assert [cell.strip() for cell in second if cell] == ["n2", "+0.1 ± 0.1", "-0.1 ± 0.1", "not read"]
-    assert clock_table([at(0, "phase", phase="healthy")]) == []
+    assert format_clock_table([make_event(0, "phase", phase="healthy")]) == []
 
 
-def test_the_picture_has_a_line_a_node_inside_its_frame():
-    drawn = xml.fromstring(clock_picture(EVENTS))
+def test_chart_has_one_line_per_node_within_its_frame():
+    drawn = xml.fromstring(draw_clock_chart(EVENTS))
     tag = "{http://www.w3.org/2000/svg}"
     lines = [line.get("points").split() for line in drawn.iter(f"{tag}polyline")]
     assert [len(line) for line in lines] == [5, 3]
@@ -104,13 +104,13 @@ def test_the_picture_has_a_line_a_node_inside_its_frame():
     assert all(0 < x < WIDTH and 0 < y < HEIGHT for x, y in places)
     assert min(places[:5], key=lambda place: place[1]) == places[1]  # the largest offset is the highest point
     assert {"n1", "n2", "faults"} <= {text.text for text in drawn.iter(f"{tag}text")}
-    assert "nothing was measured" in line_chart("a & b", "s", "ms", {})
+    assert "nothing was measured" in draw_line_chart("a & b", "s", "ms", {})
 
 
-def test_ticks_are_few_round_numbers_inside():
+def test_ticks_are_few_and_within_range():
     for seed in range(300):
         rng = random.Random(seed)
         low = rng.uniform(-1e4, 1e4)
         high = low + 10 ** rng.uniform(-3, 5)
-        found = ticks(low, high)
+        found = choose_ticks(low, high)
         assert 2 <= len(found) <= 7 and all(low - 1e-6 <= value <= high + 1e-6 for value in found)

@@ -8,11 +8,11 @@ import msgspec
 import numpy as np
 import pytest
 
-from splitbrain.harness.history import pieces as pieces_module
-from splitbrain.harness.history.columns import read_columns
-from splitbrain.harness.history.formats.jepsen_edn import _read_all
+from splitbrain.harness.history.arrays import pieces as pieces_module
+from splitbrain.harness.history.arrays.columns import read_columns
+from splitbrain.harness.history.formats.jepsen_edn import _parse_ops
 from splitbrain.harness.history.formats.jsonl import _read_lines
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 RESULT = {True: 1, False: 2}
 
@@ -36,20 +36,20 @@ def as_ours(op):
     return msgspec.json.encode(op) + b"\n"
 
 
-def atom(rng):
+def random_atom(rng):
     return rng.choice([None, True, False, 0, 7, -3, 10**17, rng.randrange(100)])
 
 
 VALUES = {
-    "plain": atom,
-    "keyed": lambda rng: {"key": rng.choice(["a", "b c", 3, -3]), "value": atom(rng)},
+    "plain": random_atom,
+    "keyed": lambda rng: {"key": rng.choice(["a", "b c", 3, -3]), "value": random_atom(rng)},
     "pairs": lambda rng: [rng.randrange(9), rng.choice([None, 4, -5])],
     "answers": lambda rng: rng.choice([rng.randrange(9), [rng.randrange(9), rng.random() < 0.5]]),
     "keyed answers": lambda rng: {"key": "k", "value": [rng.randrange(9), rng.random() < 0.5]},
 }
 
 
-def drawn(rng, values):
+def generate_ops(rng, values):
     fs = rng.sample(["enqueue", "dequeue", "peek", "read-all", "put_2"], rng.randint(1, 4))
     ops = []
     for index in range(rng.randint(1, 8)):
@@ -60,15 +60,15 @@ def drawn(rng, values):
 
 @pytest.mark.parametrize("values", VALUES)
 @pytest.mark.parametrize("write", [as_ours, as_short, as_edn])
-def test_columns_are_what_the_ordinary_reader_reads(values, write, tmp_path):
+def test_columns_match_general_reader(values, write, tmp_path):
     if write is as_edn and "keyed" in values:
         pytest.skip("a map as a value is unusual in EDN")
     for seed in range(60):
-        ops = drawn(random.Random(f"{values} {seed}"), values)
+        ops = generate_ops(random.Random(f"{values} {seed}"), values)
         data = b"".join(map(write, ops))
         columns = read_columns(data, 0)
         assert columns is not None, data
-        read = (_read_all if write is as_edn else _read_lines)(tmp_path, data).ops
+        read = (_parse_ops if write is as_edn else _read_lines)(tmp_path, data).ops
         assert [op.f for op in read] == [op.f for op in ops] == [columns.fs[f] for f in columns.f]
         assert columns.ops(np.arange(len(ops))) == ops
         keys = {}
@@ -92,7 +92,7 @@ def test_columns_are_what_the_ordinary_reader_reads(values, write, tmp_path):
 
 
 @pytest.mark.parametrize("write", [as_ours, as_short, as_edn])
-def test_one_byte_lost_or_changed_anywhere_gives_no_columns_or_what_the_ordinary_reader_reads(write, tmp_path):
+def test_corrupted_byte_gives_no_columns_or_matches_general_reader(write, tmp_path):
     ops = [Op(0, 5, 0, "invoke", "put", [1, 2]), Op(1, 6, 0, "ok", "put", [1, 2]), Op(2, 7, 1, "invoke", "get", [1, None])]
     data = b"".join(map(write, ops))
     assert read_columns(data, 0) is not None
@@ -103,7 +103,7 @@ def test_one_byte_lost_or_changed_anywhere_gives_no_columns_or_what_the_ordinary
             columns = read_columns(broken, 0)
             if columns is not None:
                 kept += 1
-                read = (_read_all if write is as_edn else _read_lines)(tmp_path, broken).ops
+                read = (_parse_ops if write is as_edn else _read_lines)(tmp_path, broken).ops
                 assert columns.ops(np.arange(len(columns.kind))) == read, broken
     assert kept > 20  # some changes only alter a number or a name
 
@@ -120,7 +120,7 @@ def test_ops_that_do_not_pair_have_no_partners():
     assert pair((10**9, "invoke", "put", 1)) is None
 
 
-def test_keys_in_some_lines_alone_are_left_to_who_refuses_them():
+def test_keys_in_only_some_lines_give_no_columns():
     """An op without its key would be checked as part of another object."""
     line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"write","value":%s}\n'
     keyed, plain = '{"key":"a","value":1}', "1"
@@ -131,21 +131,21 @@ def test_keys_in_some_lines_alone_are_left_to_who_refuses_them():
 
 @pytest.mark.parametrize("values", VALUES)
 @pytest.mark.parametrize("write", [as_ours, as_short, as_edn])
-def test_pieces_that_are_read_side_by_side_give_the_same(values, write, monkeypatch):
+def test_parallel_pieces_give_same_columns(values, write, monkeypatch):
     if write is as_edn and "keyed" in values:
         pytest.skip("a map as a value is unusual in EDN")
     pieces = 0
     for seed in range(60):
         rng = random.Random(f"pieces {values} {seed}")
-        ops = [op for number in range(6) for op in drawn(rng, values)]
+        ops = [op for number in range(6) for op in generate_ops(rng, values)]
         errors = [rng.choice([None, "late", ["a", "b"]]) if write is as_ours else None for _ in ops]
         ops = [msgspec.structs.replace(op, index=at, error=error) for at, (op, error) in enumerate(zip(ops, errors, strict=True))]
         data = b"".join(map(write, ops))
         whole = read_columns(data, 0)
         with monkeypatch.context() as patch:
-            patch.setattr(pieces_module, "LEAST_PIECE", rng.choice([100, 400, 1000]))
-            patch.setattr(pieces_module, "cores", lambda: 4)
-            pieces += len(pieces_module.pieces(data, 0)) - 1
+            patch.setattr(pieces_module, "MIN_PIECE_BYTES", rng.choice([100, 400, 1000]))
+            patch.setattr(pieces_module, "count_cores", lambda: 4)
+            pieces += len(pieces_module.split_into_pieces(data, 0)) - 1
             found = read_columns(data, 0)
         assert (found is None) == (whole is None), data
         for one, other in zip(found or (), whole or (), strict=True):
@@ -153,7 +153,7 @@ def test_pieces_that_are_read_side_by_side_give_the_same(values, write, monkeypa
     assert pieces > 150
 
 
-FOREIGN = {
+FOREIGN_ENCODERS = {
     "json.dumps": lambda op, rng: json.dumps(op),
     "another order, and more fields": lambda op, rng: json.dumps(
         dict(sorted({**op, "host": "dürer-1", "latencyMs": 1.5e-3, "tags": [{}, {"a": [None, True, []]}, "\u00e9\n"]}.items()))
@@ -167,24 +167,24 @@ FOREIGN = {
 
 
 @pytest.mark.parametrize("values", ["plain", "keyed", "pairs", "answers"])
-@pytest.mark.parametrize("how", FOREIGN)
+@pytest.mark.parametrize("how", FOREIGN_ENCODERS)
 def test_files_of_other_tools_have_columns_too(how, values, tmp_path):
     taken = 0
     for seed in range(40):
         rng = random.Random(f"{how} {values} {seed}")
-        ops = [msgspec.structs.replace(op, time=1000 * op.index) for op in drawn(rng, values) if op.type != "info"]
+        ops = [msgspec.structs.replace(op, time=1000 * op.index) for op in generate_ops(rng, values) if op.type != "info"]
         ops = [msgspec.structs.replace(op, index=at) for at, op in enumerate(ops)]
-        data = "".join(FOREIGN[how](msgspec.to_builtins(op), rng) + "\n" for op in ops).encode()
+        data = "".join(FOREIGN_ENCODERS[how](msgspec.to_builtins(op), rng) + "\n" for op in ops).encode()
         if (columns := read_columns(data, 0)) is not None:
             taken += 1
             assert columns.ops(np.arange(len(ops))) == _read_lines(tmp_path, data).ops, data
     assert taken == (0 if how == "a key beside" and values in ("keyed", "pairs") else 40)
 
 
-def test_one_byte_changed_in_a_file_of_another_tool_gives_no_columns_or_what_the_ordinary_reader_reads(tmp_path):
+def test_corrupted_foreign_file_gives_no_columns_or_matches_general_reader(tmp_path):
     ops = [Op(0, 5, 0, "invoke", "put", [1, 2]), Op(1, 6, 0, "ok", "put", [1, 2]), Op(2, 7, 1, "invoke", "get", [1, None])]
     for how in ("another order, and more fields", "no index", "seconds"):
-        data = "".join(FOREIGN[how](msgspec.to_builtins(op), None) + "\n" for op in ops).encode()
+        data = "".join(FOREIGN_ENCODERS[how](msgspec.to_builtins(op), None) + "\n" for op in ops).encode()
         assert read_columns(data, 0) is not None
         for at in range(len(data)):
             for byte in (b"", b" ", b"0", b"9", b"}", b"\n", b'"', b":", b"e", b"\xff", b"\\"):
@@ -193,7 +193,7 @@ def test_one_byte_changed_in_a_file_of_another_tool_gives_no_columns_or_what_the
                     assert columns.ops(np.arange(len(columns.kind))) == _read_lines(tmp_path, broken).ops, broken
 
 
-def test_times_that_contradict_the_order_of_lines_without_an_index_are_left_to_who_refuses_them():
+def test_times_contradicting_line_order_give_no_columns():
     def read(*lines):
         text = '{"time":%d,"process":%d,"type":"%s","f":"write","value":1}\n'
         return read_columns("".join(text % (*line, ("invoke", "ok")[i % 2]) for i, line in enumerate(lines)).encode(), 0)
@@ -202,8 +202,8 @@ def test_times_that_contradict_the_order_of_lines_without_an_index_are_left_to_w
     assert read((10, 0), (20, 0), (900, 1), (910, 1)) is not None
 
 
-def test_a_node_that_is_called_index_is_no_index():
-    from splitbrain.harness.history.columns import read_columns
+def test_node_named_index_is_not_taken_for_index_field():
+    from splitbrain.harness.history.arrays.columns import read_columns
 
     line = '{{"time":{},"process":0,"type":"{}","f":"write","value":1,"node":"index"}}\n'
     assert read_columns((line.format(1, "invoke") + line.format(2, "ok")).encode(), 0) is None

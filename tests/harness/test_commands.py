@@ -9,12 +9,12 @@ import threading
 
 import pytest
 
-from splitbrain.harness.clusters.commands import run_here, until_cancelled
-from splitbrain.harness.report.panels.commands import in_full, in_short_lines
-from splitbrain.harness.report.summary import labels
+from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.report.panels.commands import format_command_output, summarize_commands
+from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
-from splitbrain.nemeses.agent.processes.process import identify
-from tests.harness.runs import gone, splitbrain
+from splitbrain.nemeses.agent.processes.process import identify_process
+from tests.harness.runs import wait_until_false, splitbrain
 
 HARNESS = """import os, threading
 from splitbrain.harness.clusters.commands import run_here
@@ -22,35 +22,35 @@ run_here(["sh", "-c", "sleep 60 & echo $! >$PLACE.new; mv $PLACE.new $PLACE; wai
 
 
 def shell(command, limit_s=20, **env):
-    return run_here(["/bin/sh", "-c", command], env, limit_s, threading.Event())
+    return run_local_command(["/bin/sh", "-c", command], env, limit_s, threading.Event())
 
 
 def ended(pid):
-    return gone(lambda: identify(int(pid)) is not None, 5)
+    return wait_until_false(lambda: identify_process(int(pid)) is not None, 5)
 
 
-def test_output_exit_code_and_environment():
+def test_command_gets_its_environment_and_returns_output_and_exit_code():
     assert shell("cat; echo $NAME; echo e >&2; exit 3", NAME="a b") == (3, "a b\n", "e\n")
     assert [shell("kill -9 $$").code, shell("no-such-program").code] == [137, 127]
     assert len(shell("head -c 3000000 /dev/zero; echo end").stdout) == 1 << 20
 
 
-def test_a_late_command_ends_with_its_children_and_what_it_said_is_kept():
+def test_timed_out_command_is_killed_with_its_children_and_keeps_its_output():
     done = shell("sleep 60 & echo $!; wait", limit_s=0.3)
     assert (done.code, done.stderr) == (124, "no end within 0.3 s")
     assert ended(done.stdout)
 
 
-def test_what_a_command_leaves_in_the_background_is_neither_waited_for_nor_ended():
+def test_background_process_is_neither_awaited_nor_killed():
     done = shell("sleep 60 & echo $!")
     assert done.code == 0
     os.kill(int(done.stdout), signal.SIGKILL)
 
 
-async def test_a_cancelled_command_has_ended(tmp_path):
+async def test_cancelled_command_is_killed(tmp_path):
     place = tmp_path / "pid"
     script = f"sleep 60 & echo $! >{place}.new; mv {place}.new {place}; wait"
-    running = asyncio.ensure_future(until_cancelled(lambda stop: run_here(["sh", "-c", script], {}, 60, stop)))
+    running = asyncio.ensure_future(run_cancellable(lambda stop: run_local_command(["sh", "-c", script], {}, 60, stop)))
     while not place.exists():
         await asyncio.sleep(0.01)
     running.cancel()
@@ -59,16 +59,16 @@ async def test_a_cancelled_command_has_ended(tmp_path):
     assert ended(place.read_text())
 
 
-def test_a_command_ends_with_a_killed_harness(tmp_path):
+def test_command_dies_with_a_killed_harness(tmp_path):
     place = tmp_path / "pid"
     harness = subprocess.Popen([sys.executable, "-P", "-c", HARNESS], env={**os.environ, "PLACE": str(place)})
-    assert gone(lambda: not place.exists(), 10)
+    assert wait_until_false(lambda: not place.exists(), 10)
     harness.kill()
     harness.wait()
     assert ended(place.read_text())
 
 
-def test_a_replay_shows_its_commands_and_runs_none_unless_that_is_allowed(tmp_path):
+def test_replay_shows_its_commands_and_runs_them_only_if_allowed(tmp_path):
     proof, run = tmp_path / "proof", tmp_path / "run"
     run.mkdir()
     line = f'[[line]]\nat = 1\nname = "go"\nfault = "command"\nwhere = "beside"\nrun = "touch {proof} \\u001b[2J"\nleaves = "a file"\n'
@@ -81,7 +81,7 @@ def test_a_replay_shows_its_commands_and_runs_none_unless_that_is_allowed(tmp_pa
     assert not proof.exists() and not (tmp_path / "store").exists()
 
 
-def test_what_a_command_said_stays_text():
+def test_command_output_is_escaped_in_reports():
     said = {"code": 0, "out": "n2 is up\n```\n\x1b[2J| *last*", "err": ""}
     command = {
         "line": 2,
@@ -95,9 +95,9 @@ def test_what_a_command_said_stays_text():
         "nodes": {"n2": said},
     }
     short = "the command go at 3 s, in n2: exit code 0; it said last: \\x1b[2J| *last*"
-    assert [*in_short_lines([command])] == [short]
-    assert ("ran", short) in labels(Results(1, "run", True, coverage={"commands": [command]}))
-    assert [*in_full([command], {"n2": "db-1"})] == [
+    assert [*summarize_commands([command])] == [short]
+    assert ("ran", short) in build_summary_parts(Results(1, "run", True, coverage={"commands": [command]}))
+    assert [*format_command_output([command], {"n2": "db-1"})] == [
         "3.0 s  the command go",
         "    $ a",
         "    $ b",

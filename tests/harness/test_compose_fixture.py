@@ -6,12 +6,12 @@ import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import BASE
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.testing.compose import Projects
-from testkit.harness.docker_clusters import why_not
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.testing.compose import ComposeProjects
+from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 
-pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")]
+pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")]
 COMPOSE = """
 version: "2.4"
 services:
@@ -31,7 +31,7 @@ services:
 @pytest.fixture
 def bring_up(tmp_path):
     DockerCluster.prepare(Echo({}), False, print, attach=True)
-    projects = Projects()
+    projects = ComposeProjects()
 
     def up(folder, code):
         (tmp_path / folder).mkdir()
@@ -48,6 +48,6 @@ def test_a_project_with_a_finished_job_in_an_oddly_named_folder_comes_up_healthy
     assert "(healthy)" in subprocess.run(command, capture_output=True, text=True).stdout
 
 
-def test_a_job_that_fails_is_named_with_its_last_line(bring_up):
+def test_failed_job_is_reported_with_its_last_line(bring_up):
     with pytest.raises(SetupError, match=r'migrate.1 exited with code 3; its last log line: "no such table"'):
         bring_up("shop", 3)

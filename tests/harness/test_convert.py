@@ -10,13 +10,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.errors import HistoryError, SetupError
+from splitbrain.harness.core.errors import HistoryError, SetupError
 from splitbrain.harness.history import write_edn
-from splitbrain.harness.history.edn_quick import values as values_of
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values as values_of
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
 text = st.text(st.characters(codec="utf-8", exclude_characters="\x00"), max_size=6)
@@ -41,7 +41,7 @@ def histories(draw):
 
 @settings(max_examples=300, deadline=None)
 @given(histories(), st.sampled_from(["jsonl", "edn", "json"]))
-def test_what_is_written_is_read_as_the_same(ops, format):
+def test_write_then_read_gives_same_ops(ops, format):
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / f"h.{format}"
         assert write_history(History(ops), path) == format
@@ -54,16 +54,16 @@ def test_compiled_code_writes_the_same_edn(ops, keyed):
     """Large histories are written by a kernel, which leaves unusual lines to Python."""
     if keyed:
         ops = [msgspec.structs.replace(op, f="read" if op.index % 2 else "write", value={"key": op.value, "value": op.time}) for op in ops]
-    compiled, plain = write_edn._rewritten(ops, keyed), (write_edn._line(op, keyed) for op in ops)
+    compiled, plain = write_edn._format_with_kernel(ops, keyed), (write_edn._format_line(op, keyed) for op in ops)
     assert list(map(repr, values_of(b"".join(compiled)))) == list(map(repr, values_of(b"".join(plain))))
 
 
-def test_the_kernel_is_made_beforehand():
+def test_edn_kernel_can_be_precompiled():
     """This is the writer's part of `splitbrain prepare --kernels`."""
     write_edn.compile_kernels()
 
 
-def test_keys_of_registers_are_tuples_in_edn_and_the_verdict_stays(tmp_path, capsys):
+def test_register_keys_become_edn_tuples_with_same_verdict(tmp_path, capsys):
     """Keys become Jepsen's independent keys, and the stale read of b is still found."""
     lines, index = [], 0
     for f, key, value, seen in [("write", "a", 1, 1), ("write", "b", 2, 2), ("read", "a", None, 1), ("read", "b", None, None)]:
@@ -98,7 +98,7 @@ def test_edn_has_keywords_where_jepsen_and_elle_compare_them(tmp_path, capsys):
     assert ":value {0 97, :x 1}}" in (tmp_path / "b.edn").read_text() and ":process :nemesis:2," in (tmp_path / "b.edn").read_text()
 
 
-def test_an_array_is_what_elle_cli_reads(tmp_path):
+def test_json_array_matches_elle_cli_format(tmp_path):
     """An empty f is omitted. A history that needs a header is written as JSON lines instead."""
     history = History([Op(0, 5, 0, "invoke", "", [["w", "x", 1]]), Op(1, 6, 0, "ok", "txn", [["w", "x", 1]])])
     assert write_history(history, tmp_path / "h.json") == "json"
@@ -108,7 +108,7 @@ def test_an_array_is_what_elle_cli_reads(tmp_path):
     assert write_history(history, tmp_path / "h.json") == "jsonl" and read_history(tmp_path / "h.json").by_sessions
 
 
-def test_keys_and_values_are_what_porcupine_reads(tmp_path):
+def test_key_value_edn_matches_porcupine_format(tmp_path):
     """Porcupine parses each line with a regular expression, so no other field may appear."""
     text = """{:process 1, :type :invoke, :f :put, :key "a", :value "x \\\"1\\\" y"}
 {:process 2, :type :invoke, :f :get, :key "a", :value nil}
@@ -120,7 +120,7 @@ def test_keys_and_values_are_what_porcupine_reads(tmp_path):
     assert (tmp_path / "out.edn").read_text() == text
 
 
-def test_what_the_operations_do_not_tell_is_said_in_a_comment(tmp_path, capsys):
+def test_model_is_kept_in_edn_comment(tmp_path, capsys):
     """The operations alone do not always identify the model."""
     history = History([Op(0, 0, 0, "invoke", "acquire"), Op(1, 0, 0, "ok", "acquire")], {"model": "mutex"})
     write_history(history, tmp_path / "lock.edn")
@@ -132,7 +132,7 @@ def test_what_the_operations_do_not_tell_is_said_in_a_comment(tmp_path, capsys):
     assert main(["check", str(tmp_path / "lock.edn")]) == 2  # a comment like any other
 
 
-def test_sessions_have_no_place_in_edn(tmp_path):
+def test_session_history_cannot_be_written_as_edn(tmp_path):
     history = History([Op(0, 0, 0, "invoke", "txn", [["w", 1, 1]]), Op(1, 0, 0, "ok", "txn", [["w", 1, 1]])], {"order": "session"})
     with pytest.raises(HistoryError, match=r"only the order within each session.*\n.*convert it to .jsonl"):
         write_history(history, tmp_path / "h.edn")
@@ -149,7 +149,7 @@ def test_sessions_have_no_place_in_edn(tmp_path):
         (["convert", "{dir}/none.jsonl", "{dir}/out.edn"], "cannot be read"),
     ],
 )
-def test_a_wrong_use_says_the_way_out(tmp_path, capsys, arguments, says):
+def test_invalid_arguments_give_error_with_hint(tmp_path, capsys, arguments, says):
     source = tmp_path / "in.jsonl"
     source.write_text('{"type":"invoke","f":"read","value":null,"process":0}\n')
     assert main([part.format_map({"in": source, "dir": tmp_path}) for part in arguments]) == 254
@@ -168,7 +168,7 @@ def test_nothing_is_left_half_written(tmp_path):
 
 @pytest.mark.skipif(not CORPORA.is_dir(), reason="no recorded histories here")
 @pytest.mark.parametrize("name", ["jepsen-io+elle/paper-example.edn", "ligurio+elle-cli/histories/jepsen/bank-negative-balances.json"])
-def test_recorded_histories_survive_the_round(tmp_path, name):
+def test_recorded_histories_survive_round_trip(tmp_path, name):
     first = read_history(CORPORA / name)
     for step in ("a.jsonl", "b.edn", "c.jsonl"):
         write_history(first, tmp_path / step)

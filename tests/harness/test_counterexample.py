@@ -4,21 +4,21 @@ import re
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments import specs
-from splitbrain.harness.experiments.counterexample import convert, plan_of, read_replay
+from splitbrain.harness.experiments.counterexample import convert_counterexample, build_replay_plan, read_replay
 from splitbrain.harness.run.steps import read_steps
-from tests.harness.counterexamples import STALE_READ, behaviour
+from tests.harness.counterexamples import STALE_READ, parse_actions
 
 NUMBERS = ("v", "clock", "by")  # parameters of actions; the others are nodes or clients
 TABLES = [spec for spec in specs.read_specs() if spec.file(".replay.toml").is_file()]
 
 
-def test_a_stale_read_message_by_message():
+def test_stale_read_counterexample_becomes_the_expected_steps():
     [spec] = specs.read_specs("QuorumRegister")
     replay = read_replay(spec)
-    constants = specs.constants_of(spec, spec.positions[0], {"Nodes": "{a, b, c}"})
-    tables = convert(replay, constants, behaviour(spec, *STALE_READ, nodes="abc"))
+    constants = specs.resolve_constants(spec, spec.positions[0], {"Nodes": "{a, b, c}"})
+    tables = convert_counterexample(replay, constants, parse_actions(spec, *STALE_READ, nodes="abc"))
     assert tables == [
         {"do": "hold", "ops": ["get", "join"]},
         {"action": "Write", "do": "call", "client": "writer", "node": "n1", "f": "write", "value": {"key": "x", "value": 1}},
@@ -29,31 +29,31 @@ def test_a_stale_read_message_by_message():
         {"action": "Return(r1)", "do": "answered", "client": "r1"},
         {"do": "final"},
     ]
-    plan = plan_of(replay, constants, tables, "store")
+    plan = build_replay_plan(replay, constants, tables, "store")
     assert (plan.nodes, plan.threads(3), plan.target_options["r"], plan.target_options["read_repair"]) == (3, 2, 1, "blocking")
 
 
 @pytest.mark.parametrize("spec", TABLES, ids=lambda spec: spec.name)
-def test_a_table_knows_every_action_of_its_spec_and_no_other(spec):
+def test_replay_table_covers_exactly_the_actions_of_its_spec(spec):
     replay = read_replay(spec)
     module = spec.file(".tla").read_text()
-    actions = specs.parameters(module)
+    actions = specs.find_action_parameters(module)
     assert replay.steps.keys() == actions.keys()
     for position in spec.positions:
-        constants = specs.constants_of(spec, position)
-        size = len(specs.elements(constants[replay.nodes]))
+        constants = specs.resolve_constants(spec, position)
+        size = len(specs.split_elements(constants[replay.nodes]))
         state = dict.fromkeys(re.search(r"vars == <<(.*?)>>", module)[1].split(", "), "1")
-        given = {**dict.fromkeys(NUMBERS, "1"), "w": specs.elements(constants.get("Writers", "{n1}"))[0]}
+        given = {**dict.fromkeys(NUMBERS, "1"), "w": specs.split_elements(constants.get("Writers", "{n1}"))[0]}
         every = [specs.Step(action, state, {name: given.get(name, "n1") for name in names}) for action, names in actions.items()]
-        tables = convert(replay, constants, [specs.Step("", state), *every])
+        tables = convert_counterexample(replay, constants, [specs.Step("", state), *every])
         assert len(read_steps(tables, [f"n{i + 1}" for i in range(size)])) >= len(actions)
 
 
-def test_what_is_wrong_is_said():
+def test_invalid_actions_tables_and_steps_are_usage_errors():
     [spec] = specs.read_specs("QuorumRegister")
-    replay, constants = read_replay(spec), specs.constants_of(spec, spec.positions[0])
+    replay, constants = read_replay(spec), specs.resolve_constants(spec, spec.positions[0])
     with pytest.raises(UsageError, match=r"the table has no row for Crash[\s\S]*Written"):
-        convert(replay, constants, [specs.Step("", {}), specs.Step("Crash", {})])
+        convert_counterexample(replay, constants, [specs.Step("", {}), specs.Step("Crash", {})])
     with pytest.raises(UsageError, match=r"LeaseMarginal has no table[\s\S]*QuorumRegister"):
         read_replay(specs.Spec("LeaseMarginal", "", {}, [], home=spec.home))
     with pytest.raises(UsageError, match=r"step 1: .*`do`|step 1: .*Invalid"):

@@ -14,10 +14,10 @@ import pytest
 import uvloop
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.run.client_worker import ClientWorker
-from testkit.harness.docker_clusters import left_of, why_not
-from tests.harness.runs import begin, command, folder_of, gone, processes_of, splitbrain, until_phase
+from testkit.harness.docker_clusters import leftovers_of, docker_unavailable_reason
+from tests.harness.runs import start_command, build_command, find_only_run, wait_until_false, find_marked_pids, splitbrain, wait_for_phase
 
 # quorum_store with a client that dies once a fault is in place; with LIES, it first reads a value that nobody wrote.
 TARGET = """
@@ -51,7 +51,7 @@ def run_dying(tmp_path, dies, *words, **env):
     (tmp_path / "dying.py").write_text(TARGET.format(dies=dies))
     store = tmp_path / "store"
     done = splitbrain("run", tmp_path / "dying.py", *FAST, "--store", store, *words, env={"STORE": str(store), **env}, timeout=300)
-    return done, " ".join(done.stdout.split()), folder_of(store)
+    return done, " ".join(done.stdout.split()), find_only_run(store)
 
 
 @pytest.mark.cluster
@@ -68,16 +68,16 @@ def test_a_violation_that_was_recorded_before_a_segmentation_fault_is_reported(t
 
 @pytest.mark.cluster
 @pytest.mark.slow
-def test_exit_code_0_of_a_library_is_no_valid_run_and_leaves_no_node_behind_relays(tmp_path):
+def test_library_calling_exit_0_gives_unknown_and_leaves_no_nodes_in_relay_mode(tmp_path):
     done, output, folder = run_dying(tmp_path, EXIT, "--nemesis", "pause", SPLITBRAIN_LOCAL="relay")
     assert done.returncode == 2 and "UNKNOWN" in output and "exited with code 0" in output, done.stderr
-    assert gone(lambda: processes_of(f"STORE={folder.parent}"), 20)
+    assert wait_until_false(lambda: find_marked_pids(f"STORE={folder.parent}"), 20)
 
 
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_an_internal_error_late_in_a_run_keeps_its_verdict(tmp_path):
-    broken = "from splitbrain.harness.run.drive import Drive\nDrive._final = None\n"
+    broken = "from splitbrain.harness.run.load_driver import Drive\nDrive._final = None\n"
     (tmp_path / "sitecustomize.py").write_text(broken)
     done, output, folder = run_dying(tmp_path, "pass", "--time-limit", "1", LIES="1", PYTHONPATH=str(tmp_path))
     assert done.returncode == 1 and "INVALID" in output and "Splitbrain itself failed: TypeError" in output, done.stderr
@@ -88,12 +88,12 @@ def test_an_internal_error_late_in_a_run_keeps_its_verdict(tmp_path):
 @pytest.mark.slow
 @pytest.mark.docker
 @pytest.mark.timing
-@pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
+@pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
 def test_an_abort_leaves_no_container_and_no_fault_and_does_not_touch_a_kept_cluster(tmp_path):
     client = docker.from_env()
     words = ["--cluster", "docker", "--keep", "--healthy", "1", "--time-limit", "1", "--no-html", "--store", tmp_path / "kept"]
     splitbrain("run", "quorum_store", *words, timeout=300)
-    kept = folder_of(tmp_path / "kept").name.rpartition("-")[2]
+    kept = find_only_run(tmp_path / "kept").name.rpartition("-")[2]
     try:
         nodes = client.containers.list(filters={"label": [f"splitbrain.run={kept}", "splitbrain.role=node"]})
         assert len(nodes) == 3
@@ -101,7 +101,7 @@ def test_an_abort_leaves_no_container_and_no_fault_and_does_not_touch_a_kept_clu
             (tmp_path / place).mkdir()
             done, output, folder = run_dying(tmp_path / place, ABORT, "--nemesis", "kill", *where)
             assert done.returncode == 2 and "UNKNOWN" in output and "killed by SIGABRT" in output, done.stdout + done.stderr
-            assert left_of(client, folder.name.rpartition("-")[2]) == [], done.stderr
+            assert leftovers_of(client, folder.name.rpartition("-")[2]) == [], done.stderr
             assert [client.containers.get(node.id).status for node in nodes] == ["running"] * 3
     finally:
         DockerCluster.heal_run(kept, print)
@@ -109,15 +109,15 @@ def test_an_abort_leaves_no_container_and_no_fault_and_does_not_touch_a_kept_clu
 
 @pytest.mark.cluster
 @pytest.mark.slow
-def test_the_conducting_process_ends_with_a_killed_command(tmp_path):
+def test_run_process_exits_when_the_command_is_killed(tmp_path):
     mark = f"MARK={tmp_path}"
     env = {"MARK": str(tmp_path), "SPLITBRAIN_LOCAL": "relay"}
-    with begin("run", "quorum_store", "--time-limit", "100", "--store", tmp_path / "store", env=env) as process:
+    with start_command("run", "quorum_store", "--time-limit", "100", "--store", tmp_path / "store", env=env) as process:
         try:
-            until_phase(tmp_path / "store", "healthy")
+            wait_for_phase(tmp_path / "store", "healthy")
         finally:
             process.kill()
-    assert gone(lambda: processes_of(mark), 20)
+    assert wait_until_false(lambda: find_marked_pids(mark), 20)
 
 
 def test_a_closed_pipe_does_not_change_the_exit_code(tmp_path):
@@ -125,7 +125,7 @@ def test_a_closed_pipe_does_not_change_the_exit_code(tmp_path):
     reading, writing = os.pipe()
     os.close(reading)
     with os.fdopen(writing, "w") as closed:
-        assert subprocess.run(command("check", tmp_path / "h.jsonl", "--as", "register"), stdout=closed, stderr=closed).returncode == 1
+        assert subprocess.run(build_command("check", tmp_path / "h.jsonl", "--as", "register"), stdout=closed, stderr=closed).returncode == 1
 
 
 SIGNALLED = """
@@ -148,7 +148,7 @@ print(supervise(lambda inner: inner(), main).code)
 """
 
 
-def test_ctrl_c_reaches_the_conducting_process_once():
+def test_ctrl_c_reaches_the_run_process_once():
     with subprocess.Popen([sys.executable, "-P", "-c", SIGNALLED], stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
         assert process.stdout.readline() == "ready\n"
         os.killpg(process.pid, signal.SIGINT)
@@ -157,7 +157,7 @@ def test_ctrl_c_reaches_the_conducting_process_once():
         assert process.stdout.read() == "1\n"
 
 
-class Shielding:
+class ShieldingClient:
     """A client whose call waits behind a shield, and waits again after a cancellation, as psycopg does."""
 
     def __init__(self):
@@ -186,7 +186,7 @@ class Shielding:
 @pytest.mark.parametrize("loop", [uvloop.new_event_loop, asyncio.new_event_loop])
 def test_a_client_is_closed_only_after_the_tasks_of_its_abandoned_call_have_ended(loop):
     async def abandon():
-        client = Shielding()
+        client = ShieldingClient()
         worker = ClientWorker(SimpleNamespace(read_only=frozenset(), apply=lambda client, op: client.add()), lambda node: client, "n1")
         call = asyncio.ensure_future(worker.invoke(Op(-1, 0, 0, "invoke", "add", 1)))
         await client.waiting.wait()

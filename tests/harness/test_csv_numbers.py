@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.read import read_history
 
 
@@ -35,7 +35,7 @@ def test_times_are_read_with_the_separator_that_fits_all(tmp_path, delimiter, ti
 
 
 @pytest.mark.parametrize(("delimiter", "times"), [("\t", ["1,250", "2,500"]), (";", ["1,5", "2.5"])])
-def test_a_comma_that_is_unclear_is_named(tmp_path, delimiter, times):
+def test_ambiguous_comma_is_rejected(tmp_path, delimiter, times):
     with pytest.raises(HistoryError, match="comma"):
         read_table(tmp_path, delimiter, times)
 

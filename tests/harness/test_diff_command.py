@@ -10,21 +10,21 @@ from contextlib import nullcontext
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.cli.diff_command import Asked, _compare
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.cli.commands.diff_command import DiffOptions, _compare
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.engine import LABEL, Engine, own_labels
+from splitbrain.harness.clusters.docker.engine import LABEL, Engine, run_labels
 from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.clusters.docker.made import remove_run
-from splitbrain.harness.clusters.docker.reach import containers
-from splitbrain.harness.clusters.reach import Reached
+from splitbrain.harness.clusters.docker.created import remove_run
+from splitbrain.harness.clusters.docker.read_only import open_containers
+from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.quorum_store import QuorumStore
-from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_clusters import docker_unavailable_reason
 from tests.harness.fake_replicas import NODES, Held
-from tests.harness.runs import begin, splitbrain, until_phase
+from tests.harness.runs import start_command, splitbrain, wait_for_phase
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -47,13 +47,13 @@ LAX = {"mode": "lww", "r": 1, "w": 1}
         (["examples/shop_redis.py", "h1,h2"], "its client has no dump"),
     ],
 )
-def test_what_makes_no_sense_is_one_sentence(capsys, arguments, says):
+def test_invalid_arguments_give_a_usage_error(capsys, arguments, says):
     assert main(["diff", *arguments]) == 254
     told = capsys.readouterr().err
     assert says in told and "Way out:" in told
 
 
-async def test_who_holds_a_key_may_depend_on_roles():
+async def test_key_holders_may_depend_on_roles():
     class Proxied(Held):
         def role(self, index):
             return "proxy" if index == 2 else "store"
@@ -62,7 +62,7 @@ async def test_who_holds_a_key_may_depend_on_roles():
             return [node.name for node in nodes if node.role == "store"]
 
     target = Proxied({"n1": {"a": 1}, "n2": {}, "n3": {}})
-    found = await _compare(nullcontext(Reached(NODES, {}, None)), target, Asked("", "", (), "", "", False, False), 0.0)
+    found = await _compare(nullcontext(ClientSite(NODES, {}, None)), target, DiffOptions("", "", (), "", "", False, False), 0.0)
     assert [each.values for each in found.differences] == [{"n1": 1, "n2": None}]
 
 
@@ -121,12 +121,12 @@ def test_planted_differences_are_found_and_a_full_repair_ends_them(site, capsys)
 
 
 @pytest.mark.slow
-def test_the_cluster_of_a_kept_run_is_compared_and_its_report_says_the_same(tmp_path):
+def test_diff_of_a_kept_run_matches_its_report(tmp_path):
     """Uses a partition with w=1 and no repair. The run keeps its nodes until Ctrl-C, which does not count as an interruption."""
-    run = begin("run", "quorum_store", "--workload", "set", "-o", "mode=lww", "-o", "w=1", "--nemesis", "partition", "--interval", 2,
+    run = start_command("run", "quorum_store", "--workload", "set", "-o", "mode=lww", "-o", "w=1", "--nemesis", "partition", "--interval", 2,
                 "--healthy", 1, "--time-limit", 3, "--seed", 11, "--store", tmp_path, "--keep", "--json")  # fmt: skip
     try:
-        folder = until_phase(tmp_path, "kept")
+        folder = wait_for_phase(tmp_path, "kept")
         done = splitbrain("diff", "quorum_store", "--run", folder, "--json")
         told = json.loads(done.stdout)
         assert (done.returncode, told["keys"]) == (1, 1), done.stderr
@@ -144,9 +144,9 @@ def test_the_cluster_of_a_kept_run_is_compared_and_its_report_says_the_same(tmp_
     assert gone.returncode == 254 and "nodes of the local cluster end with their run" in gone.stderr
 
 
-async def write_apart(names, target):
+async def write_different_values(names, target):
     """Write a different value of one key to each node, once it serves."""
-    async with containers(Attach(containers=tuple(names)), [], target.opt, False) as site:
+    async with open_containers(Attach(containers=tuple(names)), [], target.opt, False) as site:
         for access in site.accesses(5.0):
             while await target.ready(access) is not None:
                 await asyncio.sleep(0.05)
@@ -157,8 +157,8 @@ async def write_apart(names, target):
 
 
 @pytest.mark.docker
-@pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
-def test_containers_are_compared_as_a_runs_and_as_somebodys(tmp_path, capsys):
+@pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
+def test_created_and_attached_containers_are_compared(tmp_path, capsys):
     """Uses two unrelated etcds, labelled as the nodes of a kept run; one of them dies."""
     target = Etcd({"version": "3.4.23", "reads": "linearizable"})
     DockerCluster.prepare(target, False, lambda line: None)
@@ -170,10 +170,10 @@ def test_containers_are_compared_as_a_runs_and_as_somebodys(tmp_path, capsys):
     serve = ["etcd", "--listen-client-urls", "http://0.0.0.0:2379", "--advertise-client-urls", "http://127.0.0.1:2379"]
     try:
         for name in names:
-            labels = {**own_labels(run_id, os.getpid(), "node"), f"{LABEL}.node": name[-2:]}
+            labels = {**run_labels(run_id, os.getpid(), "node"), f"{LABEL}.node": name[-2:]}
             made = engine.api.create_container(recipe_tag(target, target.recipe()), entrypoint=serve, name=name, labels=labels)
             engine.api.start(made)
-        asyncio.run(asyncio.wait_for(write_apart(names, target), 30))
+        asyncio.run(asyncio.wait_for(write_different_values(names, target), 30))
         assert main(["diff", "etcd", "--run", "latest", "--store", str(tmp_path), "--json"]) == 1
         told = json.loads(capsys.readouterr().out.splitlines()[-1])  # before it, what was built
         assert told["nodes"] == {"n1": "n1", "n2": "n2"} and told["differences"] == [{"key": "k", "values": {"n1": "n1", "n2": "n2"}}]

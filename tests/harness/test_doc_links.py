@@ -10,23 +10,23 @@ PAGES = [TOP / "README.md", *sorted((TOP / "docs").rglob("*.md"))]
 CODE = re.compile(r"^```.*?^```", re.DOTALL | re.MULTILINE)
 
 
-def headings(page):
+def list_anchors(page):
     """Return the anchors of a page, as GitHub generates them."""
     titles = re.findall(r"^#+ (.*)$", CODE.sub("", page.read_text()), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", title.strip().lower()).replace(" ", "-") for title in titles}
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(TOP)))
-def test_links_lead_somewhere(page):
+def test_link_targets_exist(page):
     links = [link for link in re.findall(r"\]\(([^)\s]+)\)", CODE.sub("", page.read_text())) if "://" not in link]
     for link in links:
         name, _, heading = link.partition("#")
         file = page.parent / name if name else page
         assert file.exists(), link
-        assert not heading or heading in headings(file), link
+        assert not heading or heading in list_anchors(file), link
 
 
-def test_the_files_that_design_names_are_there():
+def test_files_named_in_design_exist():
     design = (TOP / "docs" / "design.md").read_text()
     named = set(re.findall(r"`((?:harness|checkers|nemeses|workloads|targets|specs|\.ci)/[\w/.]*)`", design))
     assert len(named) > 30

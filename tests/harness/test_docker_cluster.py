@@ -15,22 +15,22 @@ import pytest
 import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from splitbrain.harness.clusters.docker.endpoints import Forwarder, reach
-from splitbrain.harness.clusters.docker.engine import Engine, own_labels, owner_lives
-from splitbrain.harness.clusters.docker.images import helper_tag, make_ready, recipe_tag
-from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.plane import ClockChange
-from splitbrain.harness.target import Node, Recipe, Service
-from testkit.harness.docker_clusters import TOP, images, left_of, make, until, why_not  # noqa: F401  (pytest finds it by name)
-from testkit.harness.docker_target import PORT, PROGRAM, Echo, ask
+from splitbrain.harness.clusters.docker.endpoints import Forwarder, try_connect
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels, is_owner_alive
+from splitbrain.harness.clusters.docker.images import helper_tag, ensure_images, recipe_tag
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service
+from testkit.harness.docker_clusters import TOP, images, leftovers_of, make_cluster, until, docker_unavailable_reason  # noqa: F401  (pytest finds it by name)
+from testkit.harness.docker_target import PORT, PROGRAM, Echo, query_node
 from testkit.nemeses.tour import Tour
 
 SECOND = 1_000_000_000
 
 
-NEEDS_DOCKER = pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
+NEEDS_DOCKER = pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
 pytestmark = [pytest.mark.timing, pytest.mark.docker, pytest.mark.asyncio(loop_scope="module"), NEEDS_DOCKER]
 
 
@@ -43,7 +43,7 @@ def client():
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster(tmp_path_factory, images):  # noqa: F811
-    made = make(tmp_path_factory.mktemp("made"), f"t{os.getpid()}")
+    made = make_cluster(tmp_path_factory.mktemp("made"), f"t{os.getpid()}")
     try:
         await made.up()
         await made.start(["n1", "n2", "n3"])
@@ -53,7 +53,7 @@ async def cluster(tmp_path_factory, images):  # noqa: F811
 
 
 async def heard(cluster, i):
-    return (await ask(cluster, cluster.nodes[i]))["heard"]
+    return (await query_node(cluster, cluster.nodes[i]))["heard"]
 
 
 async def hears(cluster, i, seconds=0.15):
@@ -63,10 +63,10 @@ async def hears(cluster, i, seconds=0.15):
     return {peer for peer, count in (await heard(cluster, i)).items() if count > before.get(peer, 0)}
 
 
-async def test_nodes_answer_and_are_where_it_says(cluster):
+async def test_nodes_answer_at_the_described_addresses(cluster):
     for node in cluster.nodes:
-        await until(lambda node=node: ask(cluster, node), 5)
-    said = await ask(cluster, cluster.nodes[1])
+        await until(lambda node=node: query_node(cluster, node), 5)
+    said = await query_node(cluster, cluster.nodes[1])
     assert (said["me"], said["env"]) == ("n2", "hello")
     place = await cluster.place("n2")
     assert len(place.pids) == 2 and place.netns == f"/proc/{place.pids[0]}/ns/net"
@@ -77,8 +77,8 @@ async def test_nodes_answer_and_are_where_it_says(cluster):
     assert shown["endpoints"]["n2"] == f"container address {address}:{PORT}" and shown["mode"] == "made"
 
 
-async def test_data_and_address_survive_kill_and_start_and_the_log_goes_on(cluster):
-    first = await ask(cluster, cluster.nodes[0])
+async def test_data_address_and_log_survive_kill_and_start(cluster):
+    first = await query_node(cluster, cluster.nodes[0])
     before = cluster.address(cluster.nodes[0])
     await cluster.kill(["n1", "n2"])
     for name in ("n1", "n2"):
@@ -86,28 +86,28 @@ async def test_data_and_address_survive_kill_and_start_and_the_log_goes_on(clust
         assert not status.running and not status.pids and status.exit_code == 137
     await cluster.kill(["n1"])  # a second call does nothing
     await cluster.start(["n1", "n2", "n3"])  # n3 runs: it is left
-    await until(lambda: ask(cluster, cluster.nodes[0]), 5)
-    again = await ask(cluster, cluster.nodes[0])
+    await until(lambda: query_node(cluster, cluster.nodes[0]), 5)
+    again = await query_node(cluster, cluster.nodes[0])
     assert again["starts"] == first["starts"] + 1 and (await cluster.place("n1")).addresses[0][1] == before
-    assert (await ask(cluster, cluster.nodes[2]))["starts"] == 1
+    assert (await query_node(cluster, cluster.nodes[2]))["starts"] == 1
     log = cluster.spec.logs / "n1" / "service.log"
     await until(lambda: f"start {again['starts']} of n1" in log.read_text(), 2)
     assert [line.split(" ", 1)[1] for line in log.read_text().splitlines()] == [f"start {i + 1} of n1" for i in range(again["starts"])]
     assert [kind for kind, *_ in cluster.events].count("unexpected-exit") == 0
 
 
-async def test_an_exit_that_nobody_asked_for_is_told_with_its_last_words(cluster):
-    await ask(cluster, cluster.nodes[2], "die")
+async def test_unexpected_exit_is_reported_with_the_last_output(cluster):
+    await query_node(cluster, cluster.nodes[2], "die")
     await until(lambda: any(event[0] == "unexpected-exit" for event in cluster.events), 5)
     (fields,) = [event[1] for event in cluster.events if event[0] == "unexpected-exit"]
     assert fields["node"] == "n3" and fields["code"] == 3 and fields["says"].endswith("dying as asked")
     assert (await cluster.status("n3")).exit_code == 3
     await cluster.start(["n3"])
-    await until(lambda: ask(cluster, cluster.nodes[2]), 5)
+    await until(lambda: query_node(cluster, cluster.nodes[2]), 5)
     cluster.events.clear()
 
 
-async def test_commands_and_files(cluster):
+async def test_exec_put_and_get_work(cluster):
     done = await cluster.exec("n1", ["sh", "-c", "echo out; echo err >&2; exit 7"])
     assert done == (7, "out\n", "err\n")
     await cluster.put("n1", "/deep/er/file", b"\x00bytes")
@@ -122,7 +122,7 @@ async def test_commands_and_files(cluster):
     assert not any("99" in Path(f"/proc/{pid}/cmdline").read_text() for pid in pids)  # all were ended, not left behind
 
 
-async def test_cut_pause_and_clock_bite_and_are_healed(cluster):
+async def test_partition_pause_and_clock_faults_take_effect_and_are_healed(cluster):
     plane = cluster.plane
     cut = await plane.cut("1", [("n1", "n2"), ("n2", "n1")])
     assert cut["in_place"] and {pair["proof"] for pair in cut["pairs"]} == {"probe"}
@@ -133,34 +133,34 @@ async def test_cut_pause_and_clock_bite_and_are_healed(cluster):
     assert (await plane.pause("2", ["n2"]))["in_place"]
     assert (await plane.skew("3", {"n1": ClockChange(offset_ns=-5 * SECOND)}))["in_place"]
     assert (await plane.kill("4", ["n3"]))["in_place"]
-    assert abs((await ask(cluster, cluster.nodes[0]))["skew_ns"] + 5 * SECOND) < SECOND // 100
+    assert abs((await query_node(cluster, cluster.nodes[0]))["skew_ns"] + 5 * SECOND) < SECOND // 100
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(ask(cluster, cluster.nodes[1]), 0.2)
+        await asyncio.wait_for(query_node(cluster, cluster.nodes[1]), 0.2)
     healed = await plane.heal()
     assert healed["healed"], healed
     assert {token: found["exercised"] for token, found in healed["tokens"].items()} == {"2": True, "3": True, "4": True}
-    assert abs((await ask(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100
-    await until(lambda: ask(cluster, cluster.nodes[2]), 5)
+    assert abs((await query_node(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100
+    await until(lambda: query_node(cluster, cluster.nodes[2]), 5)
     assert await hears(cluster, 1) == {"n1", "n3"}
 
 
-async def test_ends_and_restarts_are_seen_by_the_nodes_and_over_afterwards(cluster):
+async def test_stop_and_restart_faults_are_seen_by_nodes_and_healed(cluster):
     faults = ("memory", "stop", "restart", "rolling")  # other limits: tests/nemeses/test_limits_docker.py
     assert [row["fault"] async for row in Tour(cluster).rows(faults)] == list(faults)
     assert "does not say how its members join" in (await cluster.plane.mechanisms())["membership"].why
 
 
-async def test_a_killed_helper_is_replaced_and_what_it_held_is_healed(cluster, client):
+async def test_killed_helper_is_replaced_and_its_faults_are_healed(cluster, client):
     plane = cluster.plane
     await plane.cut("1", [("n1", "n2")])
     await plane.pause("2", ["n3"])
     await plane.skew("3", {"n1": ClockChange(offset_ns=9 * SECOND)})
     (helper,) = client.containers.list(filters={"label": [f"splitbrain.run={cluster.run_id}", "splitbrain.role=helper"]})
     helper.kill()  # Agent and watchdog die almost together, so the later one may already have begun to heal.
-    await until(lambda: ask(cluster, cluster.nodes[2]), 8)
+    await until(lambda: query_node(cluster, cluster.nodes[2]), 8)
 
     async def healed():
-        return abs((await ask(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100 and "n1" in await hears(cluster, 1)
+        return abs((await query_node(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100 and "n1" in await hears(cluster, 1)
 
     await until(healed, 8)
     await until(lambda: any(event[0] == "agent-lost" for event in cluster.events), 8)
@@ -175,8 +175,8 @@ def nft(*arguments, text=""):
 
 
 @pytest.mark.skipif(shutil.which("nft") is None or os.geteuid() != 0, reason="needs nft and root for a firewall rule")
-async def test_where_addresses_are_closed_a_forwarder_is_used(tmp_path, client):
-    made = make(tmp_path, f"f{os.getpid()}")
+async def test_forwarder_is_used_when_addresses_are_unreachable(tmp_path, client):
+    made = make_cluster(tmp_path, f"f{os.getpid()}")
     table = f"sbtest{os.getpid()}"
     try:
         await made.up()
@@ -184,19 +184,19 @@ async def test_where_addresses_are_closed_a_forwarder_is_used(tmp_path, client):
         rules = f"table inet {table} {{ chain out {{ type filter hook output priority 0; ip daddr {subnet} drop; }}; }}"
         nft("-f", "-", text=rules)
         await made.start(["n1", "n2", "n3"])
-        await until(lambda: ask(made, made.nodes[1]), 5)
+        await until(lambda: query_node(made, made.nodes[1]), 5)
         assert made.describe()["endpoints"]["n2"].startswith("forwarder 127.0.0.1:")
-        assert (await ask(made, made.nodes[1]))["me"] == "n2"
+        assert (await query_node(made, made.nodes[1]))["me"] == "n2"
         await made.plane.cut("1", [("n1", "n2"), ("n2", "n1")])
         await made.kill(["n2"])
-        assert await reach(*made.endpoint(made.nodes[1], PORT), stays_s=0.2) == "refused"
+        assert await try_connect(*made.endpoint(made.nodes[1], PORT), stays_s=0.2) == "refused"
         await made.start(["n2"])  # another pid, another namespace
-        await until(lambda: ask(made, made.nodes[1]), 5)
+        await until(lambda: query_node(made, made.nodes[1]), 5)
         assert "n1" not in await heard(made, 1)  # it came back isolated, and is still reachable
     finally:
         nft("delete", "table", "inet", table)
         await made.down()
-    assert left_of(client, made.run_id) == []
+    assert leftovers_of(client, made.run_id) == []
 
 
 async def test_a_forwarder_can_publish_its_ports(cluster):
@@ -205,7 +205,7 @@ async def test_a_forwarder_can_publish_its_ports(cluster):
     try:
         container = cluster._containers.snapshots["n1"].container
         await asyncio.to_thread(forwarder.open, [("n1", container, PORT)], True)
-        assert await reach(*forwarder.addresses["n1", PORT], stays_s=0.2) == "open"
+        assert await try_connect(*forwarder.addresses["n1", PORT], stays_s=0.2) == "open"
     finally:
         forwarder.close()
         engine.close()
@@ -255,14 +255,14 @@ def identity(container):
     )
 
 
-async def test_attached_containers_are_broken_and_left_as_they_were(tmp_path, client, theirs):
+async def test_attached_containers_are_restored_after_faults(tmp_path, client, theirs):
     project, containers = theirs
     before = [identity(each) for each in containers]
-    made = make(tmp_path, f"a{os.getpid()}", attach=Attach(compose=project))
+    made = make_cluster(tmp_path, f"a{os.getpid()}", attach=Attach(compose=project))
     try:
         await made.up()
         assert [(n.name, n.role, n.label) for n in made.nodes] == [("n1", "db", f"{project}-db-1"), ("n2", "web", f"{project}-web-1")]
-        await until(lambda: ask(made, made.nodes[0]), 5)
+        await until(lambda: query_node(made, made.nodes[0]), 5)
         assert made.describe()["mode"] == "attached"
         place = await made.place("n1")
         shown = (await made.exec("n1", ["ip", "-o", "address", "show", "scope", "global"])).stdout
@@ -283,10 +283,10 @@ async def test_attached_containers_are_broken_and_left_as_they_were(tmp_path, cl
         await made.down()
     assert [identity(each) for each in containers] == before
     assert [each.status for each in containers] == ["running", "running"]
-    assert left_of(client, made.run_id) == []
+    assert leftovers_of(client, made.run_id) == []
 
 
-async def test_what_cannot_be_attached_to_is_one_sentence(tmp_path, theirs):
+async def test_invalid_attach_requests_give_clear_errors(tmp_path, theirs):
     project, containers = theirs
     for attach, words in (
         (Attach(compose="nosuch"), f"there are: .*{project}"),
@@ -294,12 +294,12 @@ async def test_what_cannot_be_attached_to_is_one_sentence(tmp_path, theirs):
         (Attach(containers=("nosuch",)), f"there are: .*{project}-db-1"),
         (Attach(label="no=such"), "docker ps"),
     ):
-        made = make(tmp_path, "x1", attach=attach)
+        made = make_cluster(tmp_path, "x1", attach=attach)
         with pytest.raises(UsageError, match=words):
             await made.up()
         await made.down()
     containers[1].pause()
-    made = make(tmp_path, "x2", attach=Attach(label=f"com.docker.compose.project={project}"))
+    made = make_cluster(tmp_path, "x2", attach=Attach(label=f"com.docker.compose.project={project}"))
     await made.up()
     assert [(each.name, each.why) for each in made.left_out] == [(f"{project}-db-1", "paused")] and len(made.nodes) == 1
     await made.down()
@@ -312,8 +312,8 @@ HARNESS = """
 import asyncio, sys, json
 from pathlib import Path
 sys.path.insert(0, {top!r})
-from splitbrain.harness.cluster import Attach
-from splitbrain.harness.plane import ClockChange
+from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from testkit.harness.docker_clusters import make
 async def main():
     attach = Attach(containers=tuple(sys.argv[3].split(","))) if len(sys.argv) > 3 else Attach()
@@ -347,28 +347,28 @@ def helpers(client, run_id):
     return client.containers.list(all=True, filters={"label": [f"splitbrain.run={run_id}", "splitbrain.role=helper"]})
 
 
-def healed_of(run_id):
+def heal_messages(run_id):
     """Return what `heal` prints about one run; there may be others on this Engine."""
     said = []
     DockerCluster.heal_leftovers(False, said.append)
     return [line for line in said if f" {run_id}:" in line]
 
 
-async def test_after_kill_9_faults_heal_by_themselves_and_heal_removes_the_rest(tmp_path, client):
+async def test_after_kill_9_faults_heal_themselves_and_heal_removes_the_rest(tmp_path, client):
     run_id = f"k{os.getpid()}"
     with harness(tmp_path, run_id) as process:
         assert len(helpers(client, run_id)) == 1
-        assert healed_of(run_id) == []  # its owner lives
+        assert heal_messages(run_id) == []  # its owner lives
         process.send_signal(signal.SIGKILL)
         process.wait()
         assert await until(lambda: not helpers(client, run_id), 10) < 10
         pid = client.containers.get(f"sb-{run_id}-n2").attrs["State"]["Pid"]
         assert "\nState:\tT" not in Path(f"/proc/{pid}/status").read_text()  # continued
-    assert healed_of(run_id) == [f"docker, run {run_id}: 7 things removed"]  # three containers and volumes, one network
-    assert left_of(client, run_id) == [] and healed_of(run_id) == []
+    assert heal_messages(run_id) == [f"docker, run {run_id}: 7 things removed"]  # three containers and volumes, one network
+    assert leftovers_of(client, run_id) == [] and heal_messages(run_id) == []
 
 
-async def test_after_kill_9_attached_containers_come_back_or_are_brought_back(tmp_path, client, theirs):
+async def test_after_kill_9_attached_containers_are_restarted(tmp_path, client, theirs):
     _, containers = theirs
     run_id = f"b{os.getpid()}"
     with harness(tmp_path, run_id, ",".join(each.name for each in containers)) as process:
@@ -384,19 +384,19 @@ async def test_after_kill_9_attached_containers_come_back_or_are_brought_back(tm
         await until(back, 10)
         containers[0].kill()  # as if the pipe had been killed too: only the record remains
     await until(lambda: not helpers(client, run_id), 10)
-    assert healed_of(run_id) == [f"docker, run {run_id}: 1 container started, 1 thing removed"] and back()  # the record
-    assert left_of(client, run_id) == []
+    assert heal_messages(run_id) == [f"docker, run {run_id}: 1 container started, 1 thing removed"] and back()  # the record
+    assert leftovers_of(client, run_id) == []
 
 
-async def test_an_owner_is_known_by_its_start_time():
-    mine = own_labels("r", os.getpid(), "node")
-    assert owner_lives(mine)
-    assert not owner_lives({**mine, "splitbrain.owner-start": "1"})  # the pid was used again
-    assert owner_lives({**mine, "splitbrain.owner": "999999999", "splitbrain.owner-host": "elsewhere"})
-    assert not owner_lives({**mine, "splitbrain.owner": "999999999"})
+async def test_owner_is_identified_by_its_start_time():
+    mine = run_labels("r", os.getpid(), "node")
+    assert is_owner_alive(mine)
+    assert not is_owner_alive({**mine, "splitbrain.owner-start": "1"})  # the pid was used again
+    assert is_owner_alive({**mine, "splitbrain.owner": "999999999", "splitbrain.owner-host": "elsewhere"})
+    assert not is_owner_alive({**mine, "splitbrain.owner": "999999999"})
 
 
-async def test_what_is_missing_is_one_sentence(tmp_path, monkeypatch):
+async def test_missing_prerequisites_give_clear_errors(tmp_path, monkeypatch):
     class Other(Echo):
         name = "other_test"
 
@@ -407,7 +407,7 @@ async def test_what_is_missing_is_one_sentence(tmp_path, monkeypatch):
         DockerCluster.prepare(Other({}), True, print)
     with pytest.raises(SetupError, match=r"last lines of the build:(.|\n)*the program no-such-program is missing"):
         DockerCluster.prepare(Other({}), False, print)
-    made = make(tmp_path, "x3", target=Other({}))
+    made = make_cluster(tmp_path, "x3", target=Other({}))
     made.nodes = [Node("n1", 0)]
     with pytest.raises(SetupError, match="missing image: splitbrain/other_test"):
         await made.up()
@@ -423,14 +423,14 @@ async def test_a_service_that_cannot_start_says_why(tmp_path, client):
         def service(self, node, site):
             return Service(["/no/such/program"])
 
-    made = make(tmp_path, f"c{os.getpid()}", target=Broken({}))
+    made = make_cluster(tmp_path, f"c{os.getpid()}", target=Broken({}))
     try:
         await made.up()
         with pytest.raises(SetupError, match=r"n\d does not start: .*no such file"):
             await made.start(["n1", "n2", "n3"])
     finally:
         await made.down()
-    assert left_of(client, made.run_id) == []
+    assert leftovers_of(client, made.run_id) == []
 
 
 async def test_prepare_is_quick_and_silent_when_nothing_is_missing():
@@ -439,13 +439,13 @@ async def test_prepare_is_quick_and_silent_when_nothing_is_missing():
     DockerCluster.prepare(Echo({}), True, said.append)
     assert said == [] and time.monotonic() - start < 0.5
     engine = Engine()
-    make_ready(engine, None, True, said.append)
+    ensure_images(engine, None, True, said.append)
     assert engine.image_id(helper_tag()) and [each.good for each in DockerCluster.diagnose()] == [True] * 3
     engine.close()
 
 
-async def test_down_leaves_nothing_and_twice_is_once(cluster, client):
-    assert len(left_of(client, cluster.run_id)) == 8  # with the helper
+async def test_down_leaves_nothing_and_is_idempotent(cluster, client):
+    assert len(leftovers_of(client, cluster.run_id)) == 8  # with the helper
     await cluster.down()
     await cluster.down()
-    assert left_of(client, cluster.run_id) == []
+    assert leftovers_of(client, cluster.run_id) == []

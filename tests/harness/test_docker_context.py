@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from splitbrain.harness.clusters.docker.context import Endpoint, Tls, address, endpoint
+from splitbrain.harness.clusters.docker.context import Endpoint, Tls, normalize_address, find_engine_endpoint
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 
 pytestmark = pytest.mark.cluster
 
@@ -68,7 +68,7 @@ def context(folder, name, host, current=False, skip=False, **files):
     ],
     ids=lambda env: " ".join(f"{name}={value}" for name, value in env.items()) or "nothing",
 )
-def test_the_same_engine_as_docker(monkeypatch, home, env, config):
+def test_selects_the_same_engine_as_docker(monkeypatch, home, env, config):
     folder = home / "elsewhere" if config == "other" else home / ".docker"
     context(folder, "one", "tcp://one:1", current=config != "none")
     context(folder, "two", "unix:///two.sock")
@@ -79,7 +79,7 @@ def test_the_same_engine_as_docker(monkeypatch, home, env, config):
     for name, value in env.items():
         monkeypatch.setenv(name, value)
     shown = subprocess.run(["docker", "context", "inspect", "--format", "{{.Endpoints.docker.Host}}"], capture_output=True, text=True)
-    assert endpoint().url == shown.stdout.strip(), shown.stderr
+    assert find_engine_endpoint().url == shown.stdout.strip(), shown.stderr
 
 
 @pytest.mark.parametrize(
@@ -94,40 +94,40 @@ def test_the_same_engine_as_docker(monkeypatch, home, env, config):
     ],
 )
 def test_addresses_are_completed(text, whole):
-    assert address(text) == whole
+    assert normalize_address(text) == whole
 
 
 @pytest.mark.parametrize("text", ["ftp://h", "tcp://h:port", "ssh://", "npipe:////./pipe/docker_engine"])
-def test_addresses_that_docker_refuses(text):
+def test_addresses_that_docker_rejects_are_rejected(text):
     with pytest.raises(SetupError, match="no Docker Engine can be reached at"):
-        address(text)
+        normalize_address(text)
 
 
-def test_tls_of_the_environment_and_of_contexts(monkeypatch, home):
+def test_tls_settings_come_from_the_environment_or_context(monkeypatch, home):
     certificates = home / "certificates"
     certificates.mkdir()
     for name in ("ca", "cert", "key"):
         (certificates / f"{name}.pem").write_bytes(b"")
     ca, cert, key = (str(certificates / f"{name}.pem") for name in ("ca", "cert", "key"))
     base = {"DOCKER_HOST": "tcp://h:1", "DOCKER_CERT_PATH": str(certificates)}
-    assert endpoint({**base, "DOCKER_TLS_VERIFY": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key))
-    assert endpoint({**base, "DOCKER_TLS": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key, verify=False))
-    assert endpoint({**base, "DOCKER_TLS_VERIFY": ""}).tls is None
-    assert endpoint({**base, "DOCKER_HOST": "unix:///s", "DOCKER_TLS_VERIFY": "1"}).tls is None
-    assert endpoint({"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}).url == "tcp://localhost:2376"
+    assert find_engine_endpoint({**base, "DOCKER_TLS_VERIFY": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key))
+    assert find_engine_endpoint({**base, "DOCKER_TLS": "1"}) == Endpoint("tcp://h:1", Tls(ca, cert, key, verify=False))
+    assert find_engine_endpoint({**base, "DOCKER_TLS_VERIFY": ""}).tls is None
+    assert find_engine_endpoint({**base, "DOCKER_HOST": "unix:///s", "DOCKER_TLS_VERIFY": "1"}).tls is None
+    assert find_engine_endpoint({"DOCKER_CERT_PATH": str(certificates), "DOCKER_TLS_VERIFY": "1"}).url == "tcp://localhost:2376"
     with pytest.raises(SetupError, match=r"there is no .*ca\.pem(.|\n)*DOCKER_CERT_PATH"):
-        endpoint({"DOCKER_HOST": "tcp://h:1", "DOCKER_TLS_VERIFY": "1"})
+        find_engine_endpoint({"DOCKER_HOST": "tcp://h:1", "DOCKER_TLS_VERIFY": "1"})
     folder = home / ".docker"
     context(folder, "with", "tcp://h:1", ca=b"", cert=b"", key=b"")
     context(folder, "without", "tcp://h:1")
     context(folder, "trusting", "tcp://h:1", skip=True)
-    assert endpoint({"DOCKER_CONTEXT": "with"}).tls is not None and endpoint({"DOCKER_CONTEXT": "without"}).tls is None
-    assert endpoint({"DOCKER_CONTEXT": "trusting"}).tls == Tls(verify=False)
+    assert find_engine_endpoint({"DOCKER_CONTEXT": "with"}).tls is not None and find_engine_endpoint({"DOCKER_CONTEXT": "without"}).tls is None
+    assert find_engine_endpoint({"DOCKER_CONTEXT": "trusting"}).tls == Tls(verify=False)
     with pytest.raises(SetupError, match=r"context is 'gone', which does not exist(.|\n)*docker context ls"):
-        endpoint({"DOCKER_CONTEXT": "gone"})
+        find_engine_endpoint({"DOCKER_CONTEXT": "gone"})
 
 
-class Answers(BaseHTTPRequestHandler):
+class FakeEngineHandler(BaseHTTPRequestHandler):
     """A fake Engine that answers only with its version."""
 
     protocol_version = "HTTP/1.1"
@@ -157,7 +157,7 @@ def mock():
     made = []
 
     def make(tls=None):
-        server = ThreadingHTTPServer(("127.0.0.1", 0), Answers)
+        server = ThreadingHTTPServer(("127.0.0.1", 0), FakeEngineHandler)
         if tls is not None:
             server.socket = tls.wrap_socket(server.socket, server_side=True)
         made.append(server)
@@ -193,7 +193,7 @@ def certificate(name, issuer=None):
     return made.public_bytes(PEM), private
 
 
-def test_a_context_with_tls_is_spoken_to_in_tls_with_its_certificates(monkeypatch, home, mock):
+def test_tls_context_uses_its_own_certificates(monkeypatch, home, mock):
     """This must work even if the environment names a company CA, and a proxy that does not know this Engine."""
     authority = certificate("authority")
     server, client = certificate("engine", authority), certificate("client", authority)
@@ -221,7 +221,7 @@ def test_a_context_with_tls_is_spoken_to_in_tls_with_its_certificates(monkeypatc
         Engine()
 
 
-def test_a_context_without_tls_and_one_that_nobody_answers(monkeypatch, home, mock):
+def test_plain_context_connects_and_unreachable_context_fails(monkeypatch, home, mock):
     there = mock()
     context(home / ".docker", "near", f"tcp://127.0.0.1:{there.server_port}")
     monkeypatch.setenv("DOCKER_CONTEXT", "near")  # without a config.json
@@ -267,7 +267,7 @@ def test_an_engine_behind_ssh_is_reached_as_docker_does(monkeypatch, home):
     (home / "dial.py").write_text(DIAL)
     (home / "login.py").write_text(LOGIN)
     monkeypatch.setenv("PATH", f"{home / 'bin'}:/usr/bin:/bin")
-    server = serve(ThreadingUnixStreamServer(str(home / "engine"), Answers))
+    server = serve(ThreadingUnixStreamServer(str(home / "engine"), FakeEngineHandler))
     try:
         monkeypatch.setenv("DOCKER_HOST", "ssh://me@db1:2222/run/user/7/docker.sock")
         engine = Engine()
@@ -284,7 +284,7 @@ def test_an_engine_behind_ssh_is_reached_as_docker_does(monkeypatch, home):
         server.server_close()
 
 
-def test_without_ssh_it_is_said(monkeypatch, home):
+def test_missing_ssh_program_is_reported(monkeypatch, home):
     monkeypatch.setenv("PATH", str(home))
     monkeypatch.setenv("DOCKER_HOST", "ssh://db1")
     with pytest.raises(SetupError, match="ssh is not on PATH"):

@@ -6,16 +6,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.by_hand.breaking import FaultResult
-from splitbrain.harness.by_hand.view import FaultView
-from splitbrain.harness.cluster import Place
-from splitbrain.harness.clusters.docker.damage import note, told
-from splitbrain.harness.clusters.docker.folders import whose
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import View
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.target import Node
+from splitbrain.harness.cli.diagnostics.manual_fault import FaultResult
+from splitbrain.harness.cli.diagnostics.view import FaultView
+from splitbrain.harness.core.protocols.cluster import NodeLocation
+from splitbrain.harness.clusters.docker.damage import record_damage, describe_damage
+from splitbrain.harness.clusters.docker.folders import describe_folders
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.bit_flip import BitFlip
 
 pytestmark = pytest.mark.cluster
@@ -69,7 +69,7 @@ class Engine:
 
 def folder(mounts, others=None, **more):
     """Return the description of the first folder of a container with these mounts, given the other containers."""
-    found = whose(Engine({"db": mounts, **(others or {})}, **more), {"n1": "db"})
+    found = describe_folders(Engine({"db": mounts, **(others or {})}, **more), {"n1": "db"})
     return found["n1"]["folders"][0]
 
 
@@ -83,13 +83,13 @@ def folder(mounts, others=None, **more):
         (volume("v", "/data"), volume("same", "/data")),  # both are one folder of the host
     ],
 )
-def test_who_else_was_given_a_folder_is_named(mount, other):
+def test_other_containers_that_mount_a_folder_are_named(mount, other):
     options = {"o": "bind", "type": "none", "device": "/srv/shop/data"}
     shared = {"v": options, "same": options} if other.get("Name") == "same" else {}
     assert folder([mount], {"web": [other], "else": [volume("w", "/data")]}, volumes=shared)["names"] == ["web"]
 
 
-def test_one_that_ended_well_before_it_began_made_the_folder_ready_and_shares_it_no_more():
+def test_init_container_does_not_count_as_sharing():
     others = {"prepare": [volume("v", "/data")]}
     ended = {"Status": "exited", "Pid": 0, "StartedAt": "2024-05-01T09:59:58.123456789Z", "FinishedAt": EARLY}
     assert folder([volume("v", "/data")], others, state={"prepare": ended})["names"] == []
@@ -98,23 +98,23 @@ def test_one_that_ended_well_before_it_began_made_the_folder_ready_and_shares_it
         assert folder([volume("v", "/data")], others, state={"prepare": still})["names"] == ["prepare"]
 
 
-def test_one_that_has_the_whole_host_shares_nothing_in_particular():
+def test_container_that_mounts_the_whole_host_does_not_count_as_sharing():
     others = {"monitor": [bind("/", "/rootfs", RW=False), bind("/sys", "/sys")]}
-    found = whose(Engine({"db": [volume("v", "/data")], **others}), {"n1": "db"})["n1"]
+    found = describe_folders(Engine({"db": [volume("v", "/data")], **others}), {"n1": "db"})["n1"]
     assert found["folders"][0]["names"] == [] and found["others"] == {"monitor": [7, ["/rootfs"]]}
 
 
 @pytest.mark.parametrize(
     "path", ["/data", "/var/lib/postgresql/data", "/kv", "/tmp/kafka-logs", "/home/yugabyte/yb_data", "/data/configdb"]
 )
-def test_a_volume_holds_data(path):
+def test_volume_at_a_data_path_holds_data(path):
     assert folder([volume("v", path)]) == {"path": path, "what": "the volume v", "host": False, "names": [], "why": ""}
 
 
 @pytest.mark.parametrize(
     "path", ["/etc/kafka/secrets", "/app/node_modules", "/var/run/postgresql", "/certs", "/home/me", "/app", "/usr/src/app", "/app/logs"]
 )
-def test_a_volume_for_something_else_does_not(path):
+def test_volume_at_a_non_data_path_holds_no_data(path):
     assert "not a usual place" in folder([volume("v", path)])["why"]
 
 
@@ -133,7 +133,7 @@ def test_a_volume_for_something_else_does_not(path):
         ("/srv/shop/tests", "/app/tests/data", "not a usual place"),
     ],
 )
-def test_a_folder_of_the_host_is_data_only_if_something_says_so(source, path, says):
+def test_host_folder_holds_data_only_if_something_indicates_it(source, path, says):
     found = folder([bind(source, path)], declared=["/declared"], project="/srv/shop")
     assert found["what"] == f"the folder {source} of its host"
     assert says in found["why"] if says else found["why"] == ""
@@ -146,7 +146,7 @@ class Host:
     nodes = tuple(Node(f"n{i}", i - 1, label=f"s{i}") for i in (1, 2, 3))
 
     async def place(self, node):
-        return Place([7], "", [], root="/proc/7/root", data="/data")
+        return NodeLocation([7], "", [], root="/proc/7/root", data="/data")
 
     async def whose(self, nodes):
         return {node: {"folders": [], "others": {}} for node in nodes}
@@ -182,14 +182,14 @@ async def flip(on, running=None, **params):
     return await BitFlip().inject(on, "1", ["n1"], {**BitFlip.params, "service": "alive", **params}, view)
 
 
-async def test_why_files_may_not_be_damaged_is_said_before_anything_is_done():
+async def test_damage_is_refused_before_anything_is_changed():
     calls = []
     with pytest.raises(Unsupported, match=r"n1 \(s1\): it has no volume"):
         await flip(plane(calls, refused="it has no volume"))
     assert calls == ["disk_open"]
 
 
-async def test_files_that_several_nodes_have_count_for_each_of_them():
+async def test_shared_files_count_for_every_node_that_has_them():
     calls = []
     with pytest.raises(Unsupported, match=r"n1, n2, n3, which share these files, .* minority"):
         await flip(plane(calls, shared=["s2", "s3"]), running=object())
@@ -205,22 +205,22 @@ async def test_files_that_several_nodes_have_count_for_each_of_them():
         await flip(on)  # more damage would reach the others once more
 
 
-def test_the_last_word_by_hand_names_what_stays_damaged(capsys):
+def test_manual_fault_lists_the_files_that_stay_damaged(capsys):
     told_by_hand = FaultResult("bit_flip", {"n1": "web-1"}, healed=True, damaged={"n1": ["/logs/a", "/logs/\x1b[2Jb"]})
     FaultView(text_only=True).show_result(told_by_hand)
     assert capsys.readouterr().out == "healed, but damaged files stay damaged: web-1: /logs/a, /logs/\\x1b[2Jb\n"
 
 
-def test_a_heal_after_a_killed_run_knows_what_was_damaged():
+def test_heal_after_a_killed_run_reports_the_damage():
     engine = Engine({})
-    note(engine, {"splitbrain.run": "ab12"}, {"web-1": ["/logs/a"]})
-    note(engine, {"splitbrain.run": "ab12"}, {"web-1": ["/logs/b"], "web-2": [f"/d/{number}" for number in range(1000)]})
-    says = told([{"other": "label"}, *engine.made])
-    assert says.startswith("damaged files stay damaged: web-1: /logs/a, /logs/b; web-2: /d/0, ") and told([{"a": "b"}]) == ""
+    record_damage(engine, {"splitbrain.run": "ab12"}, {"web-1": ["/logs/a"]})
+    record_damage(engine, {"splitbrain.run": "ab12"}, {"web-1": ["/logs/b"], "web-2": [f"/d/{number}" for number in range(1000)]})
+    says = describe_damage([{"other": "label"}, *engine.made])
+    assert says.startswith("damaged files stay damaged: web-1: /logs/a, /logs/b; web-2: /d/0, ") and describe_damage([{"a": "b"}]) == ""
     assert all(len(json.dumps(labels)) < 20_000 for labels in engine.made)
 
 
-def test_the_engine_is_not_asked_for_what_a_run_has_made():
+def test_engine_is_not_queried_for_created_containers():
     from splitbrain.harness.clusters.docker.cluster import DockerCluster
 
     with pytest.raises(StopIteration):

@@ -22,7 +22,7 @@ def settings(security):
     )
     engine = object.__new__(Engine)
     engine.api = api
-    assert docker_helper.create(engine, "sb-x", None, {}) == "c1"
+    assert docker_helper.create_helper(engine, "sb-x", None, {}) == "c1"
     return asked[0]
 
 
@@ -35,11 +35,11 @@ def settings(security):
     ],
     ids=["userns-remap", "plain", "an Engine that has none"],
 )
-def test_it_is_root_outside_too_where_the_daemon_remaps_users(security, users):
+def test_helper_uses_the_host_user_namespace_when_users_are_remapped(security, users):
     made = settings(security)
     assert (made.get("UsernsMode"), made["PidMode"], made["NetworkMode"]) == (users, "host", "host")
 
 
-def test_apparmor_does_not_keep_it_from_what_runs_unconfined():
+def test_helper_is_not_confined_by_apparmor():
     """Docker's profile (contrib/apparmor/template.go in its source) allows signalling and tracing only within that profile."""
     assert settings(["name=apparmor", "name=seccomp,profile=default"])["SecurityOpt"] == ["apparmor=unconfined"]

@@ -9,9 +9,9 @@ import pytest
 
 from splitbrain.harness.clusters.docker import images as docker_images
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.images import BASE, HUB, parts
-from splitbrain.harness.errors import SetupError
-from testkit.harness.docker_clusters import why_not
+from splitbrain.harness.clusters.docker.images import BASE, DOCKER_HUB_PREFIX, split_image_name
+from splitbrain.harness.core.errors import SetupError
+from testkit.harness.docker_clusters import docker_unavailable_reason
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -33,40 +33,40 @@ DIGEST = f"sha256:{'ab' * 32}"
         (f"localhost:5000/app@{DIGEST}", "localhost:5000/app", DIGEST),
     ],
 )
-def test_each_form_is_taken_apart_as_docker_does(image, repository, version):
-    assert parts(image) == (repository, version)
+def test_image_names_are_split_as_docker_does(image, repository, version):
+    assert split_image_name(image) == (repository, version)
 
 
 @pytest.mark.parametrize("before", ["", "library/", "docker.io/", "docker.io/library/", "index.docker.io/library/"])
-def test_debians_image_is_known_by_all_its_names(before):
-    assert HUB.sub("", before + BASE) == BASE
+def test_debian_image_is_recognised_by_all_its_names(before):
+    assert DOCKER_HUB_PREFIX.sub("", before + BASE) == BASE
 
 
 def test_a_base_without_a_shell_is_refused():
     with pytest.raises(SetupError, match="has no shell"):
-        docker_images._need_base(None, "scratch", print)
+        docker_images._ensure_base(None, "scratch", print)
 
 
 @pytest.mark.parametrize(("base", "suite"), [("debian:trixie-slim", "trixie"), ("docker.io/library/debian:bookworm-slim", "bookworm")])
-def test_a_debian_that_cannot_be_pulled_is_built_from_its_own_packages(monkeypatch, base, suite):
+def test_debian_base_is_built_from_packages_if_it_cannot_be_pulled(monkeypatch, base, suite):
     engine, built = SimpleNamespace(translate_errors=lambda _: nullcontext(), image_id=lambda _: None), []
     monkeypatch.setattr(docker_images, "_pull", lambda *_: "no route")
     monkeypatch.setattr(docker_images.shutil, "which", lambda _: "/usr/bin/mmdebstrap")
     monkeypatch.setattr(docker_images, "_bootstrap", lambda engine, *what: built.append(what))
-    docker_images._need_base(engine, base, print)
+    docker_images._ensure_base(engine, base, print)
     assert built == [(f"debian:{suite}-slim", suite)]
     with pytest.raises(SetupError, match="cannot be pulled: no route"):
-        docker_images._need_base(engine, "alpine:3", print)
+        docker_images._ensure_base(engine, "alpine:3", print)
 
 
 @pytest.mark.docker
-@pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
+@pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
 @pytest.mark.parametrize(
     ("after", "manifest"),
     [("", "latest"), (":1.2", "1.2"), (f"@{DIGEST}", DIGEST), (f":1.2@{DIGEST}", DIGEST)],
     ids=["no tag", "tag", "digest", "tag and digest"],
 )
-def test_the_registry_is_asked_for_what_was_named(after, manifest):
+def test_registry_is_asked_for_the_named_image(after, manifest):
     """Uses an empty registry on loopback; only the Engine's request matters."""
     asked = []
 
@@ -87,7 +87,7 @@ def test_the_registry_is_asked_for_what_was_named(after, manifest):
     base = f"127.0.0.1:{server.server_port}/team/app{after}"
     try:
         with pytest.raises(SetupError, match="cannot be pulled"):
-            docker_images._need_base(engine, base, lambda line: None)
+            docker_images._ensure_base(engine, base, lambda line: None)
     finally:
         server.shutdown()
         server.server_close()

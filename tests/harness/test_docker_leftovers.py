@@ -8,9 +8,9 @@ import pytest
 
 from splitbrain.harness.clusters.docker import leftovers as docker_leftovers
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, STARTED, own_labels
-from splitbrain.harness.clusters.docker.helper import Done
-from splitbrain.harness.errors import LostError
+from splitbrain.harness.clusters.docker.engine import ATTACHED, RUN, STARTED, run_labels
+from splitbrain.harness.clusters.docker.helper import HelperResult
+from splitbrain.harness.core.errors import LostError
 
 pytestmark = pytest.mark.cluster
 
@@ -32,44 +32,44 @@ def test_tables_are_looked_for_with_the_newest_helper_of_any_version(monkeypatch
     def run_once(engine, command, labels, **extra):
         used.append(extra["image"])
         tables = [{"table": {"family": "bridge", "name": name}} for name in ("splitbrain_ab12cd", "others")]
-        return Done(0, json.dumps({"nftables": [{"metainfo": {}}, *tables]}), "")
+        return HelperResult(0, json.dumps({"nftables": [{"metainfo": {}}, *tables]}), "")
 
     monkeypatch.setattr(docker_leftovers, "run_once", run_once)
     monkeypatch.setattr(docker_volumes, "helper_tag", lambda: "splitbrain/helper:new")
-    assert docker_leftovers._tables(_Engine(["older", "newer"])) == {"ab12cd"} and used == ["newer"]
-    assert docker_leftovers._tables(_Engine([])) == set()  # no agent ever ran here
+    assert docker_leftovers._runs_with_tables(_Engine(["older", "newer"])) == {"ab12cd"} and used == ["newer"]
+    assert docker_leftovers._runs_with_tables(_Engine([])) == set()  # no agent ever ran here
 
 
-def test_containers_that_a_living_run_attached_to_as_well_are_left_to_it(monkeypatch):
+def test_containers_shared_with_a_live_run_are_left_alone(monkeypatch):
     """Healing a dead run restarts and resumes its containers, but must not undo what a live run did to them."""
-    mine = {**own_labels("aaaaaa", os.getpid(), "record"), ATTACHED: "web-1"}
+    mine = {**run_labels("aaaaaa", os.getpid(), "record"), ATTACHED: "web-1"}
     dead = {**mine, RUN: "dddddd", STARTED: "0", ATTACHED: "web-1,db-1"}
     undone = []
-    monkeypatch.setattr(docker_leftovers, "_runs", lambda engine: {"aaaaaa": [mine], "dddddd": [dead]})
-    monkeypatch.setattr(docker_leftovers, "_tables", lambda engine: set())
+    monkeypatch.setattr(docker_leftovers, "_objects_by_run", lambda engine: {"aaaaaa": [mine], "dddddd": [dead]})
+    monkeypatch.setattr(docker_leftovers, "_runs_with_tables", lambda engine: set())
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (1, []))
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: (undone.append((run, attached)), (0, [], [], []))[1])
     assert docker_leftovers._heal(None, False, print) == (1, 0)
     assert undone == [("dddddd", ["db-1"])]
-    assert docker_leftovers.held_by_others(None, "dddddd") == {"web-1"} and docker_leftovers.held_by_others(None, "aaaaaa") == set()
+    assert docker_leftovers.attached_by_other_runs(None, "dddddd") == {"web-1"} and docker_leftovers.attached_by_other_runs(None, "aaaaaa") == set()
 
 
-def test_a_run_that_begins_while_heal_looks_is_not_taken_for_a_dead_one(monkeypatch):
+def test_run_that_starts_during_heal_is_not_taken_for_dead(monkeypatch):
     """Listing tables takes about a second, and a run that starts meanwhile has a table that no earlier listing explains."""
     begun, removed = {}, []
 
     def tables(engine):
-        begun["bbbbbb"] = [own_labels("bbbbbb", os.getpid(), "network")]
+        begun["bbbbbb"] = [run_labels("bbbbbb", os.getpid(), "network")]
         return {"bbbbbb"}
 
-    monkeypatch.setattr(docker_leftovers, "_runs", lambda engine: dict(begun))
-    monkeypatch.setattr(docker_leftovers, "_tables", tables)
+    monkeypatch.setattr(docker_leftovers, "_objects_by_run", lambda engine: dict(begun))
+    monkeypatch.setattr(docker_leftovers, "_runs_with_tables", tables)
     monkeypatch.setattr(docker_leftovers, "remove_run", lambda engine, run: (removed.append(run), (1, []))[1])
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: ([], []))
     assert docker_leftovers._heal(None, False, print) == (0, 0) and removed == []
 
 
-def test_an_engine_that_fails_while_it_is_asked_leaves_no_clean_bill(monkeypatch):
+def test_engine_error_during_heal_counts_as_a_failure(monkeypatch):
     """Two concurrent heals remove the same objects, and the one that gets an error cannot know that nothing is left."""
     said = []
 

@@ -11,12 +11,12 @@ from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine import ROLE
 from splitbrain.harness.clusters.docker.helper import EXIT_MARK
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.made import remove_run
+from splitbrain.harness.clusters.docker.created import remove_run
 
 pytestmark = pytest.mark.cluster
 
 
-class Noting:
+class RecordingEngine:
     """A fake Engine with one run's volumes and some helper images. `says` is what the helper prints."""
 
     api_version = "1.41"
@@ -66,8 +66,8 @@ class Noting:
         raise NotFound("gone")
 
 
-def test_a_run_of_another_version_is_freed_by_the_helper_that_is_there():
-    engine = Noting(["splitbrain/helper:old", "splitbrain/helper:newer"], json.dumps({"removed": ["the volume on /dev/loop3"], "left": []}))
+def test_devices_are_freed_with_another_versions_helper():
+    engine = RecordingEngine(["splitbrain/helper:old", "splitbrain/helper:newer"], json.dumps({"removed": ["the volume on /dev/loop3"], "left": []}))
     assert remove_run(engine, "r1") == (3, [])
     ((image, command, host),) = engine.made
     assert image == "splitbrain/helper:newer" and command[-3:] == ["volume", "drop", "r1"]
@@ -75,16 +75,16 @@ def test_a_run_of_another_version_is_freed_by_the_helper_that_is_there():
     assert engine.removed == ["sb-r1-disks", "sb-r1-n1-data"]
 
 
-def test_this_versions_helper_comes_first():
-    engine = Noting(["splitbrain/helper:zzz", helper_tag()], json.dumps({"removed": [], "left": []}))
-    docker_volumes.drop(engine, "r1")
+def test_this_versions_helper_is_preferred():
+    engine = RecordingEngine(["splitbrain/helper:zzz", helper_tag()], json.dumps({"removed": [], "left": []}))
+    docker_volumes.free_disks(engine, "r1")
     assert engine.made[0][0] == helper_tag()
 
 
 def test_devices_that_could_not_be_freed_are_found_again_by_the_next_heal():
-    engine = Noting([], "")
+    engine = RecordingEngine([], "")
     done, left = remove_run(engine, "r1")
     assert done == 1 and len(left) == 1 and "splitbrain prepare" in left[0]
     assert engine.removed == ["sb-r1-n1-data"]  # the volume that records the devices stays
-    engine = Noting([helper_tag()], json.dumps({"removed": [], "left": ["the volume on /dev/loop3: busy"]}))
+    engine = RecordingEngine([helper_tag()], json.dumps({"removed": [], "left": ["the volume on /dev/loop3: busy"]}))
     assert remove_run(engine, "r1") == (1, ["the volume on /dev/loop3: busy"])

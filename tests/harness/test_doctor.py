@@ -5,42 +5,42 @@ import io
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.by_hand.probing import Probed, probe_clusters, rows
+from splitbrain.harness.cli.diagnostics.probing import ProbeResult, probe_clusters, build_support_rows
 from splitbrain.harness.cli import doctor_faults
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.registry import find, list_registered
 
 pytestmark = pytest.mark.cluster
 
-HALF = Probed(
+PARTLY_WORKING = ProbeResult(
     {"links": Mechanism("links", "nft"), "clock": Mechanism("clock", works=False, why="ptrace is forbidden", mend="add SYS_PTRACE")}
 )
-NONE = Probed({}, "no Engine answers", "start Docker")
+UNAVAILABLE = ProbeResult({}, "no Engine answers", "start Docker")
 
 
-def test_every_fault_has_a_mechanism_or_a_reason_with_its_mend_on_every_cluster():
-    found = {row.fault: row.cells for row in rows({"half": HALF, "none": NONE})}
-    assert sorted(found) == names("faults")
+def test_every_fault_has_a_mechanism_or_a_reason_and_fix_on_every_cluster():
+    found = {row.fault: row.cells for row in build_support_rows({"half": PARTLY_WORKING, "none": UNAVAILABLE})}
+    assert sorted(found) == list_registered("faults")
     assert found["partition"] == {"half": (True, "nft"), "none": (False, "no Engine answers; to fix it: start Docker")}
     assert found["clock"]["half"] == (False, "ptrace is forbidden; to fix it: add SYS_PTRACE")
     assert found["pause"]["half"] == (False, "this cluster cannot make it")
 
 
-def test_a_reason_stands_once_below_the_table(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.by_hand.probing.probe_clusters", lambda clusters: {"half": HALF, "none": NONE})
+def test_each_reason_is_printed_once(monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.cli.diagnostics.probing.probe_clusters", lambda clusters: {"half": PARTLY_WORKING, "none": UNAVAILABLE})
     console = Console(width=120, record=True, file=io.StringIO())
     doctor_faults.print_faults(console, ["half", "none"])
     shown = console.export_text()
     assert shown.count("no Engine answers; to fix it: start Docker") == 1 and "partition" in shown and "nft" in shown
 
 
-def test_the_local_cluster_is_asked_by_trying():
+def test_local_cluster_is_probed():
     answer = probe_clusters(["local"])["local"]
     assert answer.why == "" and answer.mechanisms["process"].works
     assert {find("faults", name).effect for name in ("kill", "restart")} <= set(answer.mechanisms)
 
 
-def test_a_cluster_that_is_none_is_a_sentence(capsys):
+def test_unknown_cluster_is_a_usage_error(capsys):
     assert main(["doctor", "--cluster", "moon"]) == 254
     assert "there is no cluster 'moon'" in capsys.readouterr().err

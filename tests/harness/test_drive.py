@@ -5,21 +5,21 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.capabilities import ErrorTable, Register
-from splitbrain.harness.cluster import Status
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.fault import Running
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Register
+from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.fault import Running
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import INVOKE
-from splitbrain.harness.readiness import recovered
-from splitbrain.harness.run.drive import Drive
+from splitbrain.harness.core.op import INVOKE
+from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Node, Target
-from splitbrain.harness.workload import Workload, WorkloadContext
-from tests.harness.fake_plane import Plane
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
+from tests.harness.fake_fault_backend import FakeFaultBackend
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -39,7 +39,7 @@ class Client:
         return 1
 
 
-class Little(Target):
+class MinimalTarget(Target):
     name, up = "little", True
 
     def client_class(self):
@@ -52,7 +52,7 @@ class Little(Target):
         return None if self.up else "it is down"
 
 
-class Reads(Workload):
+class ReadWorkload(Workload):
     name, read_only = "reads", frozenset({"read"})
 
     @classmethod
@@ -69,7 +69,7 @@ class Reads(Workload):
         return client.read()
 
 
-class Nodes:
+class FakeCluster:
     def __init__(self, plane):
         self.nodes, self.plane = [Node("n1", 0)], plane
 
@@ -81,15 +81,15 @@ def drive(folder, heals, stop_when=None, up=True, **options):
     """Run until `stop_when(run)` interrupts it. Return (fault backend, ops, events, the start time of the final phase)."""
 
     async def drive_run():
-        plane, stop, events = Plane(heals), asyncio.Event(), EventLog(folder / "events.jsonl")
+        plane, stop, events = FakeFaultBackend(heals), asyncio.Event(), EventLog(folder / "events.jsonl")
         plan = Plan("little", workload="reads", rate=100.0, healthy=0.05, time_limit=0.2, concurrency="2", nodes=1)
-        target = Little({"ready_timeout": 0.2, "T": None, **options})
+        target = MinimalTarget({"ready_timeout": 0.2, "T": None, **options})
         target.up = up
-        cluster, view = Nodes(plane), SimpleNamespace(on_op=lambda op: None)
+        cluster, view = FakeCluster(plane), SimpleNamespace(on_op=lambda op: None)
         access = lambda name: Access(Node(name, 0), None, {}, 1.0)  # noqa: E731
-        workload = Reads(WorkloadContext(["n1"], 2, "", {}, "", 1))
-        setup = Setup(plan, target, Reads, {}, Nodes, ["n1"])
-        run = Drive(setup, Running(target, cluster, access), workload, events, view, folder, stop)
+        workload = ReadWorkload(WorkloadContext(["n1"], 2, "", {}, "", 1))
+        setup = Setup(plan, target, ReadWorkload, {}, FakeCluster, ["n1"])
+        run = LoadDriver(setup, Running(target, cluster, access), workload, events, view, folder, stop)
         run.settle_s = SETTLE_S
 
         async def interrupt():
@@ -98,7 +98,7 @@ def drive(folder, heals, stop_when=None, up=True, **options):
             stop.set()
 
         watch = asyncio.ensure_future(interrupt()) if stop_when else None
-        await run.run(lambda: recovered(target, cluster, access, events))
+        await run.run(lambda: await_recovery(target, cluster, access, events))
         if watch is not None:
             await watch
         final = next(event["time"] for event in events.seen if event.get("phase") == "final")
@@ -122,7 +122,7 @@ def test_a_heal_that_was_interrupted_is_done_again_before_the_final_reads(tmp_pa
     assert [op.type for op in ops if op.f == "heal" and op.type != INVOKE] == ["info", "ok"]
 
 
-def test_nodes_are_asked_also_when_healing_failed(tmp_path):
+def test_recovery_is_checked_even_if_heal_failed(tmp_path):
     _, ops, events, _ = drive(tmp_path, [SetupError("n1 could not be started", "nothing", "see its log")], up=False)
     assert [event["node"] for event in events if event["event"] == "not-recovered"] == ["n1"]
     (heal,) = [op for op in ops if op.f == "heal" and op.type != INVOKE]
@@ -130,18 +130,18 @@ def test_nodes_are_asked_also_when_healing_failed(tmp_path):
     assert heal.value["not_recovered"][0]["node"] == "n1"
 
 
-def test_nodes_that_may_take_long_to_be_ready_are_waited_for(tmp_path, monkeypatch):
-    for module in ("splitbrain.harness.run.interpreter", "splitbrain.harness.run.drive"):
+def test_heal_waits_for_long_ready_timeout(tmp_path, monkeypatch):
+    for module in ("splitbrain.harness.run.interpreter", "splitbrain.harness.run.load_driver"):
         monkeypatch.setattr(f"{module}.NEMESIS_TIMEOUT_S", 0.3, raising=False)
     _, ops, events, _ = drive(tmp_path, [0.0], up=False, ready_timeout=0.6)
     assert [event["node"] for event in events if event["event"] == "not-recovered"] == ["n1"]
     assert [op.type for op in ops if op.f == "heal" and op.type != INVOKE] == ["ok"]
 
 
-async def test_another_primary_is_a_change_and_an_old_one_that_steps_down_is_not(monkeypatch):
+async def test_new_primary_notifies_generators_but_step_down_does_not(monkeypatch):
     answers, notified, seen = [["n1"], ["n1", "n2"], [], ["n2"], ["n2"], ["n1"]], [], []
 
-    class Elects(Little):
+    class Elects(MinimalTarget):
         async def primaries(self, site):
             raise AssertionError("asked through the drive")
 
@@ -150,11 +150,11 @@ async def test_another_primary_is_a_change_and_an_old_one_that_steps_down_is_not
             raise asyncio.CancelledError
         return answers.pop(0)
 
-    monkeypatch.setattr("splitbrain.harness.run.drive.FACTS_EVERY_S", 0)
+    monkeypatch.setattr("splitbrain.harness.run.load_driver.FACTS_EVERY_S", 0)
     events = SimpleNamespace(now=lambda: 1, emit=lambda kind, fields: seen.append(fields["primaries"]))
     driver = SimpleNamespace(facts=lambda: {("primary-changed", "")})
     drive = SimpleNamespace(target=Elects({}), driver=driver, events=events, _ask_primaries=ask)
     with pytest.raises(asyncio.CancelledError):
-        await Drive._watch_primaries(drive, SimpleNamespace(notify=lambda fact: notified.append(len(answers))))
+        await LoadDriver._watch_primaries(drive, SimpleNamespace(notify=lambda fact: notified.append(len(answers))))
     assert seen == [["n1"], ["n1", "n2"], ["n2"], ["n1"]]
     assert notified == [4, 0]  # n2 beside n1, then n1 again; not when only n2 is left

@@ -18,22 +18,22 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.clusters import service_process
-from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.experiments.machines import Returned, _unpacked
-from splitbrain.harness.judge import budget
-from splitbrain.harness.registry import find
-from splitbrain.harness.verdict import Verdict
-from tests.harness.runs import command, gone, processes_of, splitbrain
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.experiments.machines import WorkerResult, _unpack_result
+from splitbrain.harness.check import budget
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.verdict import Verdict
+from tests.harness.runs import build_command, wait_until_false, find_marked_pids, splitbrain
 
 TOP = Path(__file__).parents[2]
-ROOMS = ("harness", "checkers", "nemeses", "workloads", "targets", "specs")
+SOURCE_FOLDERS = ("harness", "checkers", "nemeses", "workloads", "targets", "specs")
 PROJECT = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]
 HISTORY = '{"process":3,"type":"invoke","f":"add","value":8}\n{"process":3,"type":"ok","f":"add","value":8}\n'
 HISTORY += '{"process":4,"type":"invoke","f":"read"}\n{"process":4,"type":"ok","f":"read","value":[8]}\n'
 
 
 @pytest.mark.parametrize("in_kernel", [True, False])
-def test_a_services_exit_is_seen_without_pidfd_open(tmp_path, monkeypatch, in_kernel):
+def test_service_exit_is_detected_without_pidfd_open(tmp_path, monkeypatch, in_kernel):
     monkeypatch.delattr(os, "pidfd_open", raising=False)
     if not in_kernel:
         monkeypatch.setattr(service_process, "libc", SimpleNamespace(syscall=lambda *_: -1), raising=False)
@@ -69,8 +69,8 @@ def test_a_check_works_where_memory_cannot_be_limited(tmp_path, system, files):
     assert done.returncode == 0, done.stdout
 
 
-def test_an_error_in_the_checkers_process_is_named(monkeypatch):
-    monkeypatch.setattr(budget, "_data_limit", lambda memory_mb: 1 / 0)
+def test_error_in_checker_process_setup_is_reported(monkeypatch):
+    monkeypatch.setattr(budget, "_compute_data_limit", lambda memory_mb: 1 / 0)
     assert "ZeroDivisionError" in budget.run_jobs([budget.Job("one", lambda: Verdict(True))], 60, 100)["one"].reason
 
 
@@ -88,18 +88,18 @@ class Endless(sb.Invariant):
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-def test_a_checker_ends_with_its_command(tmp_path, number):
+def test_checker_process_exits_when_command_is_killed(tmp_path, number):
     (tmp_path / "endless.py").write_text(ENDLESS)
     (tmp_path / "h.jsonl").write_text(HISTORY)
-    words, env = command("check", tmp_path / "h.jsonl", "--as", tmp_path / "endless.py"), {**os.environ, "MARK": str(tmp_path)}
+    words, env = build_command("check", tmp_path / "h.jsonl", "--as", tmp_path / "endless.py"), {**os.environ, "MARK": str(tmp_path)}
     process = subprocess.Popen(words, env=env, preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL))
     try:
-        assert gone(lambda: not (tmp_path / "begun").exists(), 60)
+        assert wait_until_false(lambda: not (tmp_path / "begun").exists(), 60)
         process.send_signal(number)
         process.wait(60)
-        assert gone(lambda: processes_of(f"MARK={tmp_path}\0"), 10)
+        assert wait_until_false(lambda: find_marked_pids(f"MARK={tmp_path}\0"), 10)
     finally:
-        for pid in processes_of(f"MARK={tmp_path}\0"):
+        for pid in find_marked_pids(f"MARK={tmp_path}\0"):
             os.kill(pid, signal.SIGKILL)
 
 
@@ -117,26 +117,26 @@ def test_the_plugin_loads_with_the_interfaces_of_pluggy_1_0_and_pytest_6():
     subprocess.run([sys.executable, "-P", "-c", OLD_PYTEST], check=True)
 
 
-def returned(*members):
+def make_worker_result(*members):
     packed = io.BytesIO()
     with tarfile.open(fileobj=packed, mode="w:gz") as tar:
         for name, kind in members:
             info = tarfile.TarInfo(name)
             info.type, info.size, info.linkname = kind, 2 * (kind == tarfile.REGTYPE), "../../elsewhere"
             tar.addfile(info, io.BytesIO(b"hi"))
-    return Returned(0, {"path": "far/run7"}, "", packed.getvalue())
+    return WorkerResult(0, {"path": "far/run7"}, "", packed.getvalue())
 
 
 def test_a_workers_run_is_unpacked_without_the_filters_of_python_3_11_4(tmp_path, monkeypatch):
     monkeypatch.setattr(tarfile.TarFile, "extractall", lambda self, path=".", members=None, *, numeric_owner=False: None)
-    _unpacked(returned(("run7/logs/n1.log", tarfile.REGTYPE), ("run7/link", tarfile.SYMTYPE)), tmp_path)
+    _unpack_result(make_worker_result(("run7/logs/n1.log", tarfile.REGTYPE), ("run7/link", tarfile.SYMTYPE)), tmp_path)
     assert (tmp_path / "run7/logs/n1.log").read_text() == "hi" and not (tmp_path / "run7/link").is_symlink()
 
 
 @pytest.mark.parametrize("name", ["run7/../../outside", "other/file"])
 def test_a_workers_file_outside_its_run_is_refused(tmp_path, name):
     with pytest.raises(SetupError, match="outside its folder"):
-        _unpacked(returned((name, tarfile.REGTYPE)), tmp_path / "store")
+        _unpack_result(make_worker_result((name, tarfile.REGTYPE)), tmp_path / "store")
     assert list(tmp_path.iterdir()) == []
 
 
@@ -145,7 +145,7 @@ def test_a_checkout_without_links_is_not_built(tmp_path, hook):
     (tmp_path / "splitbrain").mkdir()
     for name in ("pyproject.toml", "README.md", "splitbrain/__init__.py", "splitbrain/build_backend.py"):
         shutil.copy(TOP / name, tmp_path / name)
-    for room in ROOMS:
+    for room in SOURCE_FOLDERS:
         (tmp_path / "splitbrain" / room).write_text(f"../{room}")
     build = f"import sys; sys.path.insert(0, 'splitbrain'); import build_backend; build_backend.{hook}('dist')"
     done = subprocess.run([sys.executable, "-P", "-c", build], cwd=tmp_path, capture_output=True, text=True)
@@ -173,12 +173,12 @@ def test_an_install_hint_fits_an_environment_without_pip(tmp_path, monkeypatch, 
     assert re.match(hint, refused.value.way_out)
 
 
-def sources():
-    return [path for room in ROOMS for path in (TOP / room).rglob("*.py")]
+def list_sources():
+    return [path for room in SOURCE_FOLDERS for path in (TOP / room).rglob("*.py")]
 
 
-def test_no_message_has_an_install_command_of_its_own_and_uvloop_is_not_installed_as_a_policy():
-    found = [path.name for path in sources() if re.search(r"[\"`} ]pip (un)?install |uvloop\.install\(", path.read_text())]
+def test_no_hard_coded_pip_command_or_uvloop_install():
+    found = [path.name for path in list_sources() if re.search(r"[\"`} ]pip (un)?install |uvloop\.install\(", path.read_text())]
     assert found == ["install.py"]
 
 
@@ -186,7 +186,7 @@ def test_every_imported_package_is_declared():
     extras = [one for name, some in PROJECT["optional-dependencies"].items() if name != "dev" for one in some]
     declared = {re.match(r"[\w-]+", one)[0].lower() for one in (*PROJECT["dependencies"], *extras)}
     imported = set()
-    for node in (node for path in sources() for node in ast.walk(ast.parse(path.read_text()))):
+    for node in (node for path in list_sources() for node in ast.walk(ast.parse(path.read_text()))):
         if isinstance(node, ast.Import):
             imported |= {alias.name.partition(".")[0] for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and not node.level:

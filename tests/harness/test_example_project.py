@@ -7,10 +7,10 @@ from xml.etree import ElementTree
 import pytest
 
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from testkit.harness.docker_clusters import why_not
+from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
-from tests.harness.junit_rules import broken_rules
-from tests.harness.wheel import TOP, others, wheel
+from tests.harness.junit_rules import find_violations
+from tests.harness.wheel import TOP, make_offline_env, build_wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -22,23 +22,23 @@ def project(tmp_path_factory):
     """Return the project's folder, and the environment for its commands."""
     folder = tmp_path_factory.mktemp("project")
     shutil.copytree(TOP / "examples" / "guests", folder / "guests")
-    shutil.copy(wheel(), folder / "guests")
-    env = others(folder)
+    shutil.copy(build_wheel(), folder / "guests")
+    env = make_offline_env(folder)
     subprocess.run(INSTALL, shell=True, check=True, cwd=folder / "guests", env=env)
     return folder / "guests", {**env, "PATH": f"{folder / 'venv' / 'bin'}:{env['PATH']}"}
 
 
 @pytest.mark.docker
-@pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker")
+@pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")
 @pytest.mark.parametrize("catch_up", ["yes", "no"])
-def test_its_test_passes_and_shows_its_mistake(project, catch_up):
+def test_example_test_passes_and_catches_its_bug(project, catch_up):
     DockerCluster.prepare(Echo({}), False, print)  # makes the base image where none can be pulled
     folder, env = project
     command = ["pytest", "--junitxml=junit.xml", "--splitbrain-store=runs"]
     done = subprocess.run(command, cwd=folder, env={**env, "CATCH_UP": catch_up}, capture_output=True, text=True, timeout=280)
     print(done.stdout, (folder / "junit.xml").read_text(), sep="\n")
     assert done.returncode == (catch_up == "no"), done.stderr
-    assert not broken_rules(folder / "junit.xml")
+    assert not find_violations(folder / "junit.xml")
     (case,) = ElementTree.parse(folder / "junit.xml").getroot().iter("testcase")
     if catch_up == "no":
         assert "are not on all nodes" in case[0].get("message") and "splitbrain run runs/" in case[0].text

@@ -6,19 +6,19 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import Op
-from splitbrain.harness.report.explain import explain
-from splitbrain.harness.verdict import Anomaly
-from testkit.harness.stored_runs import stored
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.report.explain import explain_anomaly
+from splitbrain.harness.core.verdict import Anomaly
+from testkit.harness.stored_runs import write_stored_run
 
-TOOLD = [  # (process, type, f, value): process 2 reads 1 after 2 was written and acknowledged; around it much that does not matter
+STALE_READ = [  # (process, type, f, value): process 2 reads 1 after 2 was written and acknowledged; around it much that does not matter
     *((9, type_, "write", {"key": "b", "value": n}) for n in range(5) for type_ in ("invoke", "ok")),
     *((process, type_, "write", {"key": "a", "value": n}) for n, process in ((1, 0), (2, 1)) for type_ in ("invoke", "ok")),
     (2, "invoke", "read", {"key": "a", "value": None}),
     (2, "ok", "read", {"key": "a", "value": 1}),
     (3, "invoke", "read", {"key": "a", "value": None}),
 ]
-SKEW = [
+WRITE_SKEW = [
     (0, "invoke", "txn", [["r", "x", None], ["append", "y", 1]]),
     (1, "invoke", "txn", [["r", "y", None], ["append", "x", 1]]),
     (0, "ok", "txn", [["r", "x", []], ["append", "y", 1]]),
@@ -29,14 +29,14 @@ SKEW = [
 LOCK = [(0, "invoke", "acquire", None), (0, "ok", "acquire", None), (1, "invoke", "acquire", None), (1, "ok", "acquire", None)]
 
 
-def written(path, ops):
+def write_ops(path, ops):
     lines = [{"index": i, "time": i * 10**9, "process": p, "type": t, "f": f, "value": v} for i, (p, t, f, v) in enumerate(ops)]
     path.write_text("".join(json.dumps(line) + "\n" for line in lines))
     return str(path)
 
 
-def test_a_stale_read_is_told_drawn_and_listed(tmp_path, capsys):
-    assert main(["explain", written(tmp_path / "h.jsonl", TOOLD)]) == 1
+def test_stale_read_has_a_message_a_timeline_and_an_op_list(tmp_path, capsys):
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", STALE_READ)]) == 1
     output = capsys.readouterr().out
     assert "nonlinearizable (stale-read), key a" in output
     bars = [line for line in output.splitlines() if "├" in line]
@@ -47,37 +47,37 @@ def test_a_stale_read_is_told_drawn_and_listed(tmp_path, capsys):
     assert "It rules out: linearizable, strict-serializable" in output
 
 
-def test_a_cycle_is_told_edge_by_edge(tmp_path, capsys):
-    assert main(["explain", written(tmp_path / "h.jsonl", SKEW)]) == 1
+def test_cycle_is_explained_edge_by_edge(tmp_path, capsys):
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", WRITE_SKEW)]) == 1
     output = capsys.readouterr().out
     assert "G2-item" in output and output.count("─rw→") == 2
     assert "so T1 comes before itself." in output and "Strongest that still hold:" in output
 
 
-def test_its_picture_is_written_where_it_is_wanted(tmp_path, capsys):
-    skew, file = written(tmp_path / "h.jsonl", SKEW), tmp_path / "cycle.dot"
+def test_dot_option_writes_cycles_only(tmp_path, capsys):
+    skew, file = write_ops(tmp_path / "h.jsonl", WRITE_SKEW), tmp_path / "cycle.dot"
     assert main(["explain", skew, "--dot", str(file)]) == 1
     assert f"{file}: 1 cycle drawn" in capsys.readouterr().out and 'T1:m0 -> T2:m1 [label="rw"' in file.read_text()
     assert main(["explain", skew, "--minimize", "--out", str(tmp_path / "small.jsonl"), "--dot", str(tmp_path / "small.dot")]) == 1
     assert (tmp_path / "small.dot").read_text().count("digraph") == 1
     other = tmp_path / "other.dot"
-    assert main(["explain", written(tmp_path / "r.jsonl", TOOLD), "--dot", str(other)]) == 1
+    assert main(["explain", write_ops(tmp_path / "r.jsonl", STALE_READ), "--dot", str(other)]) == 1
     assert f"{other} is not written: none of these anomalies is a cycle" in capsys.readouterr().out and not other.exists()
     assert main(["explain", skew, "--dot", str(tmp_path / "none" / "x.dot")]) == 254 and "there is no folder" in capsys.readouterr().err
 
 
 def test_a_lock_held_twice_says_why_nothing_can_come_next(tmp_path, capsys):
-    assert main(["explain", written(tmp_path / "h.jsonl", LOCK), "--as", "mutex"]) == 1
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", LOCK), "--as", "mutex"]) == 1
     output = capsys.readouterr().out
     assert "What was possible before these operations:" in output
     assert "Which of them could act next, before #3 returns:" in output or "Which of them could act next, before #2 returns:" in output
 
 
-@pytest.mark.parametrize(("ops", "left", "type_"), [(TOOLD, 6, "nonlinearizable"), (SKEW, 4, "G2-item"), (LOCK, 4, "nonlinearizable")])
-def test_minimize_writes_what_still_shows_it(tmp_path, capsys, ops, left, type_):
+@pytest.mark.parametrize(("ops", "left", "type_"), [(STALE_READ, 6, "nonlinearizable"), (WRITE_SKEW, 4, "G2-item"), (LOCK, 4, "nonlinearizable")])
+def test_minimized_history_still_has_the_anomaly(tmp_path, capsys, ops, left, type_):
     model = ["--as", "mutex"] if ops is LOCK else []
     out = tmp_path / "small.jsonl"
-    assert main(["explain", written(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out), *model]) == 1
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out), *model]) == 1
     output = capsys.readouterr().out
     before, after = (sum('"invoke"' in line for line in path.read_text().splitlines()) for path in (tmp_path / "h.jsonl", out))
     assert f"{out}: {after} of {before} operations, still {type_}" in output and before < len(ops)
@@ -86,8 +86,8 @@ def test_minimize_writes_what_still_shows_it(tmp_path, capsys, ops, left, type_)
 
 
 def test_a_valid_history_needs_no_explanation(tmp_path, capsys):
-    fresh = [*TOOLD[:-2], (2, "ok", "read", {"key": "a", "value": 2})]
-    assert main(["explain", written(tmp_path / "h.jsonl", fresh), "--minimize"]) == 0
+    fresh = [*STALE_READ[:-2], (2, "ok", "read", {"key": "a", "value": 2})]
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", fresh), "--minimize"]) == 0
     assert capsys.readouterr().out.startswith("VALID")
 
 
@@ -101,19 +101,19 @@ def test_a_valid_history_needs_no_explanation(tmp_path, capsys):
         (["--consistency", "eventually"], "there is no consistency model"),
     ],
 )
-def test_a_wrong_use_says_the_way_out(tmp_path, capsys, arguments, says):
-    assert main(["explain", written(tmp_path / "h.jsonl", TOOLD), *arguments]) == 254
+def test_usage_errors_include_a_hint(tmp_path, capsys, arguments, says):
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", STALE_READ), *arguments]) == 254
     output = capsys.readouterr().err
     assert says in output and "Way out" in output
 
 
-def test_what_was_asked_and_what_was_answered_and_ends_that_the_witness_does_not_quote(tmp_path, capsys):
+def test_labels_show_argument_and_result_and_uncited_completions_are_loaded(tmp_path, capsys):
     asked = [(0, "invoke", "add", 1), (0, "ok", "add", True), (1, "invoke", "contains", 1), (1, "ok", "contains", False)]
-    assert main(["explain", written(tmp_path / "set.jsonl", asked)]) == 1
+    assert main(["explain", write_ops(tmp_path / "set.jsonl", asked)]) == 1
     output = capsys.readouterr().out
     assert "add 1 → true" in output and "contains 1 → false" in output
-    history = History([Op(i, i, p, t, f, v) for i, (p, t, f, v) in enumerate([*TOOLD[10:16], (1, "invoke", "read", None)])])
-    output = explain(Anomaly("odd", "a sentence", [0, 2, 6]), history)  # of #2 the end is in the history, of #6 it is not
+    history = History([Op(i, i, p, t, f, v) for i, (p, t, f, v) in enumerate([*STALE_READ[10:16], (1, "invoke", "read", None)])])
+    output = explain_anomaly(Anomaly("odd", "a sentence", [0, 2, 6]), history)  # of #2 the end is in the history, of #6 it is not
     assert [line.split("├")[0].strip() for line in output.splitlines() if "├" in line and "…" not in line] == [
         "process 0  write a: 1",
         "process 1  write a: 2",
@@ -121,39 +121,39 @@ def test_what_was_asked_and_what_was_answered_and_ends_that_the_witness_does_not
     assert sum(line.endswith("…") and "├" in line for line in output.splitlines()) == 1 and "#3 " in output
 
 
-def test_what_remains_says_what_it_is_of_where_its_ops_no_longer_do(tmp_path, capsys):
+def test_minimized_history_records_its_model(tmp_path, capsys):
     ops = [
         *((0, type_, "txn", [["w", "x", 1]]) for type_ in ("invoke", "ok")),
         (1, "invoke", "txn", [["r", "x", None]]),
         (1, "ok", "txn", [["r", "x", 3]]),
     ]
     out = tmp_path / "small.jsonl"
-    assert main(["explain", written(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out)]) == 1
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out)]) == 1
     assert f"{out}: 1 of 2 operations, still garbage-read" in capsys.readouterr().out
     assert main(["check", str(out)]) == 1
 
 
-def test_without_patience_it_gives_what_it_has(tmp_path, capsys):
+def test_zero_patience_writes_the_best_history_so_far(tmp_path, capsys):
     out = tmp_path / "small.jsonl"
-    command = ["explain", written(tmp_path / "h.jsonl", TOOLD), "--minimize", "--out", str(out), "--patience"]
+    command = ["explain", write_ops(tmp_path / "h.jsonl", STALE_READ), "--minimize", "--out", str(out), "--patience"]
     assert main([*command, "0"]) == 1
     assert "It may shrink further" in capsys.readouterr().out and main(["check", str(out)]) == 1
     assert main([*command, "nan"]) == 254
 
 
-def test_a_read_that_asks_with_a_key_and_is_answered_a_list_has_no_key(tmp_path, capsys):
+def test_minimize_handles_a_keyed_read_that_returns_an_unkeyed_list(tmp_path, capsys):
     ops = [
         *((0, type_, "add", [0, n]) for n in range(3) for type_ in ("invoke", "ok")),
         (1, "invoke", "read", [0, None]),
         (1, "ok", "read", [[0, 0], [0, 1], [0, 5]]),
     ]
     out = tmp_path / "small.jsonl"
-    assert main(["explain", written(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out)]) == 1
+    assert main(["explain", write_ops(tmp_path / "h.jsonl", ops), "--minimize", "--out", str(out)]) == 1
     assert "still" in capsys.readouterr().out and main(["check", str(out)]) == 1
 
 
 def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
-    folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
     assert main(["explain", str(folder), "--minimize", "--out", str(tmp_path / "small.jsonl")]) == 1
     output = capsys.readouterr().out
     assert "still nonlinearizable" in output and "── 1 of 1" in output
@@ -161,7 +161,7 @@ def test_a_run_is_minimized_like_a_file(tmp_path, capsys):
 
 
 def test_minimize_writes_into_the_run_folder_by_default(tmp_path, monkeypatch):
-    folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
     notes = tmp_path / "notes.txt"
     notes.write_text("mine")
     (folder / "minimal.jsonl").symlink_to(notes)
@@ -172,7 +172,7 @@ def test_minimize_writes_into_the_run_folder_by_default(tmp_path, monkeypatch):
 
 
 def test_minimize_of_a_read_only_run_asks_for_a_file(tmp_path, monkeypatch, capsys):
-    folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("os.access", lambda path, _mode: path != folder)  # root may write despite the mode
     assert main(["explain", str(folder), "--minimize"]) == 254
@@ -182,7 +182,7 @@ def test_minimize_of_a_read_only_run_asks_for_a_file(tmp_path, monkeypatch, caps
 
 
 def test_minimize_of_a_history_file_writes_into_the_current_folder(tmp_path, monkeypatch):
-    folder = stored(tmp_path / "20260101T000000-x-abcdef", 2000)
+    folder = write_stored_run(tmp_path / "20260101T000000-x-abcdef", 2000)
     monkeypatch.chdir(tmp_path)
     assert main(["explain", str(folder / "history.jsonl"), "--minimize"]) == 1
     assert main(["check", "history.minimal.jsonl"]) == 1

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from splitbrain.harness.report.summary import summary
+from splitbrain.harness.report.summary import format_summary
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.verdict import Anomaly
-from tests.harness.scripted_runs import Script, command, line, lossy_set
+from splitbrain.harness.core.verdict import Anomaly
+from tests.harness.scripted_runs import RunBuilder, run_cli, get_verdict_line, build_lossy_set
 
 
 def keyed(value, key="k"):
@@ -15,41 +15,41 @@ def keyed(value, key="k"):
 
 
 def test_a_fault_that_began_after_the_violation_is_not_blamed(tmp_path, capsys):
-    script = Script("lock", workload_options={"use": "true"}).fault("pause", "n1", 5, 8).fault("kill", "n3", 20, 24)
+    script = RunBuilder("lock", workload_options={"use": "true"}).fault("pause", "n1", 5, 8).fault("kill", "n3", 20, 24)
     script.op(4, 0, "acquire", keyed(None), keyed(True)).op(4.5, 0, "use", keyed(None), keyed(1), until=9)
     script.op(6, 1, "acquire", keyed(None), keyed(True)).op(7, 1, "use", keyed(None), keyed(1))
     script.op(19, 1, "release", keyed(None)).op(25, 0, "release", keyed(None))
-    code, out, _ = command(capsys, "explain", script.write(tmp_path / "run"))
-    assert code == 1 and line(out, "meanwhile") == "pause of n1 (5.0 to 8.0 s)" and "kill" not in out
+    code, out, _ = run_cli(capsys, "explain", script.write(tmp_path / "run"))
+    assert code == 1 and get_verdict_line(out, "meanwhile") == "pause of n1 (5.0 to 8.0 s)" and "kill" not in out
 
 
 def test_a_fault_at_the_beginning_of_overlapping_reads_is_named(tmp_path, capsys):
-    script = Script("set").fault("partition", "n2", 5, 10.5)
+    script = RunBuilder("set").fault("partition", "n2", 5, 10.5)
     script.op(10, 0, "add", 1, until=11.3).op(10.1, 3, "add", 2, until=11.4)
     script.op(10.2, 1, "read", None, [1], until=11).op(10.3, 2, "read", None, [2], until=11.1)
     for process in range(3):
         script.op(46, process, "read", None, [1, 2])
-    code, out, _ = command(capsys, "check", script.write(tmp_path / "run"))
-    assert code == 1 and line(out, "meanwhile") == "partition of n2 (5.0 to 10.5 s)" and "right until" not in out
+    code, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"))
+    assert code == 1 and get_verdict_line(out, "meanwhile") == "partition of n2 (5.0 to 10.5 s)" and "right until" not in out
 
 
-def test_a_fault_on_another_node_is_not_called_no_fault(tmp_path, capsys):
-    script = Script("register").fault("pause", "n3", 4, 9)
+def test_fault_on_another_node_is_still_named(tmp_path, capsys):
+    script = RunBuilder("register").fault("pause", "n3", 4, 9)
     script.op(5, 0, "write", keyed(1)).op(6, 0, "write", keyed(2)).op(7, 1, "read", keyed(None), keyed(1))
-    assert line(command(capsys, "check", script.write(tmp_path / "run"))[1], "meanwhile") == "pause of n3 (4.0 to 9.0 s)"
+    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "meanwhile") == "pause of n3 (4.0 to 9.0 s)"
 
 
 def test_an_increment_applied_twice_names_the_pause_and_no_initial_value(tmp_path, capsys):
-    script = Script("counter").fault("pause", "n1", 4, 8)
+    script = RunBuilder("counter").fault("pause", "n1", 4, 8)
     script.op(1, 0, "add", 2).op(1.5, 1, "read", None, 2).op(5, 0, "add", 4, until=8.5)
     for second in (10, 11, 12, 46):
         script.op(second, second % 3, "read", None, 10)
-    code, out, _ = command(capsys, "explain", script.write(tmp_path / "run"))
+    code, out, _ = run_cli(capsys, "explain", script.write(tmp_path / "run"))
     assert code == 1 and "initial" not in out and "no fault was in place" not in out
-    assert "the last one before was the pause of n1 (4.0 to 8.0 s)" in line(out, "meanwhile")
+    assert "the last one before was the pause of n1 (4.0 to 8.0 s)" in get_verdict_line(out, "meanwhile")
 
 
-def history(path, *ops):
+def write_sequential_history(path, *ops):
     """Write sequential operations, each given as (f, argument, result) or, if it failed, (f, argument, "fail", error)."""
     lines = []
     for process, (f, asked, *end) in enumerate(ops):
@@ -68,7 +68,7 @@ def history(path, *ops):
     ],
 )
 def test_no_option_is_suggested_that_would_hide_the_bug(tmp_path, capsys, options, ops):
-    code, out, _ = command(capsys, "explain", history(tmp_path / "h.jsonl", *ops), *options)
+    code, out, _ = run_cli(capsys, "explain", write_sequential_history(tmp_path / "h.jsonl", *ops), *options)
     assert code == 1 and " -o " not in out
 
 
@@ -92,7 +92,7 @@ def test_no_option_is_suggested_that_would_hide_the_bug(tmp_path, capsys, option
     ],
 )
 def test_the_failed_write_of_a_value_is_shown(tmp_path, capsys, options, ops):
-    code, out, _ = command(capsys, "explain", history(tmp_path / "h.jsonl", *ops), *options)
+    code, out, _ = run_cli(capsys, "explain", write_sequential_history(tmp_path / "h.jsonl", *ops), *options)
     text = " ".join(out.split())
     assert code == 1 and "(#2-#3) is recorded as fail, with error timed out" in text and "record it as info" in text
     assert 'error "timed out"' in text and "nobody had" not in text
@@ -108,15 +108,15 @@ def test_the_failed_write_of_a_value_is_shown(tmp_path, capsys, options, ops):
     ],
 )
 def test_a_failed_write_is_named_only_if_it_would_explain_the_read(tmp_path, capsys, model, ops, named):
-    code, out, _ = command(capsys, "explain", history(tmp_path / "h.jsonl", *ops), "--as", model)
+    code, out, _ = run_cli(capsys, "explain", write_sequential_history(tmp_path / "h.jsonl", *ops), "--as", model)
     assert code == 1 and ("is recorded as fail" in " ".join(out.split())) == named
 
 
 @pytest.mark.parametrize("kept", [10, 20])
 def test_two_primaries_are_named_whatever_the_verdict(tmp_path, capsys, kept):
-    script = lossy_set(kept).fault("partition", "n1", 12, 18).primaries((0.5, ["n1"]), (15, ["n1", "n2"]), (30, ["n2"]))
-    _, out, _ = command(capsys, "check", script.write(tmp_path / "run"))
-    assert line(out, "two primaries") == "n1 and n2 both claimed to be primary from 15.0 s to 30.0 s"
+    script = build_lossy_set(kept).fault("partition", "n1", 12, 18).primaries((0.5, ["n1"]), (15, ["n1", "n2"]), (30, ["n2"]))
+    _, out, _ = run_cli(capsys, "check", script.write(tmp_path / "run"))
+    assert get_verdict_line(out, "two primaries") == "n1 and n2 both claimed to be primary from 15.0 s to 30.0 s"
 
 
 @pytest.mark.parametrize(
@@ -131,35 +131,35 @@ def test_two_primaries_are_named_whatever_the_verdict(tmp_path, capsys, kept):
     ],
 )
 def test_a_failover_and_shards_are_not_two_primaries(tmp_path, capsys, sightings, said):
-    assert line(command(capsys, "check", lossy_set().primaries(*sightings).write(tmp_path / "run"))[1], "two primaries") == said
+    assert get_verdict_line(run_cli(capsys, "check", build_lossy_set().primaries(*sightings).write(tmp_path / "run"))[1], "two primaries") == said
 
 
-def test_the_node_of_a_client_is_not_said_to_have_acknowledged(tmp_path, capsys):
-    _, out, _ = command(capsys, "explain", lossy_set(19).write(tmp_path / "run"))
+def test_acknowledgement_is_attributed_to_the_client_and_not_its_node(tmp_path, capsys):
+    _, out, _ = run_cli(capsys, "explain", build_lossy_set(19).write(tmp_path / "run"))
     assert "by n2" not in out and "acknowledged to clients of n2" in out and "to a client of n2" in " ".join(out.split())
 
 
 def test_a_change_of_primary_in_a_quiet_time_is_named_with_the_loss(tmp_path, capsys):
-    script = lossy_set().primaries((0.5, ["n1"]), (43.5, ["n2"]))
+    script = build_lossy_set().primaries((0.5, ["n1"]), (43.5, ["n2"]))
     script.event(44, "convergence", shrank=[{"node": "n1", "between_s": [43, 44], "before": 20, "after": 10}])
-    assert "the primary changed from n1 to n2" in line(command(capsys, "check", script.write(tmp_path / "run"))[1], "meanwhile")
+    assert "the primary changed from n1 to n2" in get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "meanwhile")
 
 
 @pytest.mark.parametrize(("cut", "blamed"), [((3.5, 30), True), ((3.5, 6), False)])
 def test_a_known_finding_blames_its_fault_only_if_most_cases_had_it(tmp_path, capsys, cut, blamed):
-    script = Script("register", "etcd", target_options={"reads": "serializable"}, consistency="linearizable").fault("partition", "n2", *cut)
+    script = RunBuilder("register", "etcd", target_options={"reads": "serializable"}, consistency="linearizable").fault("partition", "n2", *cut)
     for second in range(4, 24, 2):
         key = f"k{second}"
         script.op(second, 0, "write", keyed(1, key)).op(second + 0.2, 0, "write", keyed(2, key))
         script.op(second + 0.4, 1, "read", keyed(None, key), keyed(1, key))
-    known = line(command(capsys, "check", script.write(tmp_path / "run"))[1], "known")
+    known = get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "known")
     assert "serializable read" in known and ("cut off" in known) == blamed
 
 
 @pytest.mark.parametrize(("cut", "known"), [((12, 30), True), ((3, 5), False)])
 def test_a_loss_after_the_partition_is_not_its_known_finding(tmp_path, capsys, cut, known):
-    script = lossy_set(target="redis").fault("partition", "n1", *cut).fault("kill", "n1", 31, 33)
-    assert bool(line(command(capsys, "check", script.write(tmp_path / "run"))[1], "known")) == known
+    script = build_lossy_set(target="redis").fault("partition", "n1", *cut).fault("kill", "n1", 31, 33)
+    assert bool(get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "known")) == known
 
 
 RULE = """
@@ -198,80 +198,80 @@ class Booking(sb.Workload):
     ("means", "headline"),
     [("", "seat 4 was sold to Ann and to Bob"), ('MEANS = {"duplicate": "a seat has two owners"}', "a seat has two owners")],
 )
-def test_a_rule_keeps_its_own_words(tmp_path, capsys, means, headline):
+def test_custom_rule_uses_its_own_description(tmp_path, capsys, means, headline):
     (tmp_path / "seats.py").write_text(RULE.format(means=means))
-    path = history(tmp_path / "h.jsonl", *[("book", 4, 4)] * 3)
-    code, out, _ = command(capsys, "check", path, "--as", tmp_path / "seats.py", "--details")
+    path = write_sequential_history(tmp_path / "h.jsonl", *[("book", 4, 4)] * 3)
+    code, out, _ = run_cli(capsys, "check", path, "--as", tmp_path / "seats.py", "--details")
     assert "3 seats were sold" in out
     assert code == 1 and f"{headline} (duplicate)" in " ".join(out.split()) and "in the log" not in out
 
 
 @pytest.mark.parametrize(("bookings", "said"), [(2, "no violation of the rule seats"), (3, "seat 4 was sold")])
-def test_a_rule_without_a_model_is_not_held_to_one(tmp_path, capsys, monkeypatch, bookings, said):
+def test_custom_rule_without_a_model_is_not_reported_as_linearizable(tmp_path, capsys, monkeypatch, bookings, said):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "seats.py").write_text(RULE.format(means=""))
     (tmp_path / "booking.py").write_text(WORKLOAD.format(rule=tmp_path / "seats.py"))
-    script = Script(str(tmp_path / "booking.py"))
+    script = RunBuilder(str(tmp_path / "booking.py"))
     for number in range(bookings):
         script.op(3 + number, number, "book", 4)
     script.write(tmp_path / "store" / "run")
-    _, out, _ = command(capsys, "check", "store/run")
+    _, out, _ = run_cli(capsys, "check", "store/run")
     assert said in out and "linearizable" not in out
 
 
 def test_nodes_without_clients_are_counted(tmp_path, capsys):
-    script = lossy_set(nodes=7, compose="shop", cluster="docker")
+    script = build_lossy_set(nodes=7, compose="shop", cluster="docker")
     script.cluster = {"serving": ["n1"]}
-    assert line(command(capsys, "check", script.write(tmp_path / "run"))[1], "tested").endswith("7 nodes, 1 of them with clients")
+    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "tested").endswith("7 nodes, 1 of them with clients")
 
 
 @pytest.mark.parametrize("kept", [10, 20])
 def test_show_says_that_a_run_was_interrupted(tmp_path, capsys, kept):
-    folder = lossy_set(kept).event(23.5, "interrupted", signal=2).write(tmp_path / "run")
-    assert line(command(capsys, "show", folder)[1], "cut short") == "interrupted at 23.5 s"
+    folder = build_lossy_set(kept).event(23.5, "interrupted", signal=2).write(tmp_path / "run")
+    assert get_verdict_line(run_cli(capsys, "show", folder)[1], "cut short") == "interrupted at 23.5 s"
     stored = json.loads((folder / "results.json").read_text())
     assert stored.pop("cut_short") == "interrupted at 23.5 s"
     (folder / "results.json").write_text(json.dumps(stored))  # as an earlier release stored it
-    assert line(command(capsys, "show", folder)[1], "cut short") == "interrupted at 23.5 s"
+    assert get_verdict_line(run_cli(capsys, "show", folder)[1], "cut short") == "interrupted at 23.5 s"
 
 
 @pytest.mark.parametrize(("read", "code"), [(1, 1), (2, 2)])
 @pytest.mark.parametrize("error", ["", "history.jsonl cannot be written: No space left on device"])
 def test_show_says_that_a_full_disk_ended_a_run(tmp_path, capsys, read, code, error):
-    script = Script("register").op(5, 0, "write", keyed(1)).op(6, 0, "write", keyed(2)).op(7, 1, "read", keyed(None), keyed(read))
+    script = RunBuilder("register").op(5, 0, "write", keyed(1)).op(6, 0, "write", keyed(2)).op(7, 1, "read", keyed(None), keyed(read))
     script.phases = {"healthy": 0, "fault": 2, "down": 8, "end": 9}
     folder = script.write(tmp_path / "run")
     (folder / "error.txt").write_text(error)
-    shown, out, _ = command(capsys, "show", folder)
+    shown, out, _ = run_cli(capsys, "show", folder)
     assert shown == code and "cut short" in out and "before the final reads" in out and error in " ".join(out.split())
 
 
 def test_a_final_wait_that_hit_its_limit_is_in_the_verdict(tmp_path, capsys):
-    script = lossy_set().event(47, "final-reads", how="in_sync", waited_s=30.1, limit_s=30, ended="limit", behind={"n3": "9 entries"})
-    said = line(command(capsys, "show", script.write(tmp_path / "run"))[1], "final wait")
+    script = build_lossy_set().event(47, "final-reads", how="in_sync", waited_s=30.1, limit_s=30, ended="limit", behind={"n3": "9 entries"})
+    said = get_verdict_line(run_cli(capsys, "show", script.write(tmp_path / "run"))[1], "final wait")
     assert "30 s, the limit (--final-wait)" in said and "n3: 9 entries" in said
 
 
 def test_leftovers_and_warnings_come_from_the_events(tmp_path, capsys):
     script = (
-        lossy_set()
+        build_lossy_set()
         .event(50, "left-behind", says="shop-db-2 is still down")
         .event(49, "figures", node="n1", figures={"warning": "evicted 9 keys"})
     )
-    _, out, _ = command(capsys, "show", script.write(tmp_path / "run"))
-    assert (line(out, "left"), line(out, "warning")) == ("shop-db-2 is still down", "n1 evicted 9 keys")
+    _, out, _ = run_cli(capsys, "show", script.write(tmp_path / "run"))
+    assert (get_verdict_line(out, "left"), get_verdict_line(out, "warning")) == ("shop-db-2 is still down", "n1 evicted 9 keys")
 
 
 @pytest.mark.parametrize("valid", [True, "unknown", False])
-def test_some_lines_are_never_dropped_for_lack_of_room(valid):
+def test_leftovers_and_unexercised_conditions_are_never_truncated(valid):
     left = f"a container is down: `docker start {'x' * 300}`"
     results = Results(1, "x", valid, "long " * 400, anomalies=[Anomaly("mine", "long " * 400)], left_behind=[left])
     results.coverage = {"not_exercised": ["no failover happened"]}
-    text = "\n".join(summary(results))
-    assert line(text, "left") == left and line(text, "not exercised") == ("" if valid is False else "no failover happened")
+    text = "\n".join(format_summary(results))
+    assert get_verdict_line(text, "left") == left and get_verdict_line(text, "not exercised") == ("" if valid is False else "no failover happened")
 
 
 def test_the_example_is_a_violation_and_not_an_allowed_anomaly_of_its_type(tmp_path, capsys):
-    script = Script("counter", consistency="eventual-consistency").op(1, 0, "add", 5).op(1.5, 1, "read", None, 0).op(46, 1, "read", None, 0)
-    code, out, _ = command(capsys, "check", script.fault("partition", "n2", 4, 8).write(tmp_path / "run"))
-    assert code == 1 and line(out, "when") == "wrong at 46.0 s" and "none is needed" not in out
+    script = RunBuilder("counter", consistency="eventual-consistency").op(1, 0, "add", 5).op(1.5, 1, "read", None, 0).op(46, 1, "read", None, 0)
+    code, out, _ = run_cli(capsys, "check", script.fault("partition", "n2", 4, 8).write(tmp_path / "run"))
+    assert code == 1 and get_verdict_line(out, "when") == "wrong at 46.0 s" and "none is needed" not in out

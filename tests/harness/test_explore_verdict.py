@@ -4,24 +4,24 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.checker_spec import CheckerSpec
-from splitbrain.harness.cli.maelstrom_explore import Found, _told_none
-from splitbrain.harness.judge.verify import REJECTED
-from splitbrain.harness.messages.explore import judge
-from splitbrain.harness.messages.explore.world import Played
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
+from splitbrain.harness.check.verify import REJECTED
+from splitbrain.harness.maelstrom.explore import check
+from splitbrain.harness.maelstrom.explore.simulation import Execution
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.verdict import Verdict
 
 
 def test_an_unknown_verdict_is_recorded_with_its_reason(monkeypatch):
     workload = SimpleNamespace(context=SimpleNamespace(consistency="linearizable"), judges=lambda: [CheckerSpec("echo")])
     world = SimpleNamespace(workload=workload, names=["n1"])
-    monkeypatch.setattr(judge, "check_and_verify", lambda *arguments: Verdict("unknown", reason="out of budget"))
-    assert judge.judge(world, Played([], [], [], [], [], [], {})) is None
+    monkeypatch.setattr(check, "check_and_verify", lambda *arguments: Verdict("unknown", reason="out of budget"))
+    assert check.check_order(world, Execution([], [], [], [], [], [], {})) is None
     assert world.undecided == "out of budget"
 
 
 @pytest.mark.parametrize(("undecided", "reason", "code"), [(10, "out of budget", 2), (1, REJECTED, 2), (1, "out of budget", 0)])
 def test_undecided_orders_are_reported(undecided, reason, code, capsys):
-    assert _told_none(Found(10, 100, 50, 1.0, undecided=undecided, reason=reason), Plan("maelstrom"), False) == code
+    assert _report_no_anomaly(ExploreResult(10, 100, 50, 1.0, undecided=undecided, reason=reason), Plan("maelstrom"), False) == code
     assert f"could not be checked: {reason}" in capsys.readouterr().out

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testkit.harness.pages import script, steps, wrong
+from testkit.harness.doc_steps import build_script, iter_steps, find_failed_steps
 from tests.harness.wheel import TOP
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -18,9 +18,9 @@ PAGES = ["extend-workload", "extend-checker", "extend-fault", "extend-format", "
 @pytest.mark.slow
 def test_the_commands_work_as_the_pages_say(tmp_path):
     (tmp_path / "examples").symlink_to(TOP / "examples")
-    every = [step for page in PAGES for step in steps(f"{page}.md") if not step.name]
+    every = [step for page in PAGES for step in iter_steps(f"{page}.md") if not step.name]
     wanted = [step for step in every if "--compose" not in step.text]  # test_example_project.py attaches to this project
     assert len(wanted) >= 8
     env = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    done = subprocess.run(["sh"], input=script(wanted), cwd=tmp_path, env=env, capture_output=True, text=True, timeout=280)
-    assert not wrong(wanted, done.stdout), done.stderr
+    done = subprocess.run(["sh"], input=build_script(wanted), cwd=tmp_path, env=env, capture_output=True, text=True, timeout=280)
+    assert not find_failed_steps(wanted, done.stdout), done.stderr

@@ -11,19 +11,19 @@ from types import SimpleNamespace
 import docker
 import pytest
 
-from splitbrain.harness.by_hand.breaking import ManualFault
-from splitbrain.harness.by_hand.view import FaultView
+from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
+from splitbrain.harness.cli.diagnostics.view import FaultView
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.plane import Mechanism
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Node
-from testkit.harness.docker_clusters import why_not
+from splitbrain.harness.core.protocols.target import Node
+from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
-from tests.harness.manual_faults import CONNECT, hand, until
-from tests.harness.runs import begin
+from tests.harness.manual_faults import CONNECT, manual_fault, until
+from tests.harness.runs import start_command
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -47,13 +47,13 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
         (["clock", "--compose", "x", "-p", "offset=0"], "clock: offset = 0.0 leaves the clock right"),
     ],
 )
-def test_what_makes_no_sense_is_refused_before_anything_is_touched(capsys, arguments, says):
+def test_invalid_arguments_are_refused_before_anything_is_touched(capsys, arguments, says):
     assert main(["fault", *arguments]) == 254
     told = capsys.readouterr().err
     assert says in told and "Way out:" in told
 
 
-def test_each_kind_and_each_schedule_is_listed_with_what_it_takes(capsys):
+def test_faults_and_schedules_are_listed_with_their_parameters(capsys):
     assert main(["list", "faults"]) == 0
     assert "kill -9" in capsys.readouterr().out
     assert main(["show", "clock"]) == main(["show", "partition"]) == 0
@@ -87,7 +87,7 @@ def without_a_cluster(kind, plane):
     return one, one._inject_and_heal(SimpleNamespace(nodes=[Node("n1", 0)], plane=plane))
 
 
-async def test_why_a_kind_cannot_be_made_is_shown(capsys):
+async def test_unsupported_fault_shows_the_reason(capsys):
     plane = Plane(**{"disk:power": Mechanism("disk:power", works=False, why="no loop devices", mend="run as root")})
     one, steps = without_a_cluster("power", plane)
     await steps
@@ -95,7 +95,7 @@ async def test_why_a_kind_cannot_be_made_is_shown(capsys):
     assert one.result.exit_code == 2
 
 
-async def test_pairs_may_be_given_by_what_the_nodes_are_called(capsys):
+async def test_pairs_accept_container_names(capsys):
     one, steps = without_a_cluster("partition", Plane())
     one.line.update(shape="custom", pairs=[["web-1", "n1"]])
     with pytest.raises(UsageError, match="n1 has no link to itself"):
@@ -106,7 +106,7 @@ async def test_pairs_may_be_given_by_what_the_nodes_are_called(capsys):
         await steps
 
 
-async def test_ctrl_c_ends_an_injection_that_takes_long(capsys):
+async def test_ctrl_c_interrupts_a_slow_injection(capsys):
     plane = Plane(process=Mechanism("process", "signals"))
     one, steps = without_a_cluster("stop", plane)
     breaking = asyncio.ensure_future(steps)
@@ -117,12 +117,12 @@ async def test_ctrl_c_ends_an_injection_that_takes_long(capsys):
     assert "it was interrupted" in capsys.readouterr().out
 
 
-def real(test):
+def needs_engine(test):
     """Mark a test as needing a real Engine."""
     return pytest.mark.docker(pytest.mark.skipif(bool(WHY_NOT), reason=WHY_NOT or "Docker")(test))
 
 
-WHY_NOT = why_not()
+WHY_NOT = docker_unavailable_reason()
 EVIL = '\'; touch /tmp/splitbrain-evil; "$(touch /tmp/splitbrain-evil)" `touch /tmp/splitbrain-evil`'
 
 
@@ -165,11 +165,11 @@ def tables(*hands):
     return {line.split()[-1] for line in done.stdout.splitlines()} & {f"splitbrain_{each.run_id}" for each in hands}
 
 
-@real
-async def test_a_cut_by_hand_is_seen_from_outside_and_is_gone_afterwards(theirs, client):
+@needs_engine
+async def test_manual_partition_takes_effect_and_is_healed(theirs, client):
     a, b = theirs["a"], theirs["b"]
     assert connects(a, b)
-    one = hand([a, b], "partition", 60.0, shape="one-way", nodes=[f"{a.name}"])
+    one = manual_fault([a, b], "partition", 60.0, shape="one-way", nodes=[f"{a.name}"])
     running = asyncio.ensure_future(one.run())
     assert await until(lambda: one.result.in_place)
     for _ in range(3):
@@ -181,23 +181,23 @@ async def test_a_cut_by_hand_is_seen_from_outside_and_is_gone_afterwards(theirs,
     assert not Path("/tmp/splitbrain-evil").exists()
 
 
-@real
-async def test_links_that_are_not_a_containers_own_are_refused_and_its_processes_are_not(theirs):
+@needs_engine
+async def test_shared_links_are_refused_but_process_faults_work(theirs):
     a, b, c, d = (theirs[name] for name in "abcd")
-    first, second = hand([a, c], "partition", shape="halves"), hand([b, d], "partition", shape="halves")
+    first, second = manual_fault([a, c], "partition", shape="halves"), manual_fault([b, d], "partition", shape="halves")
     told = await first.run()
     assert told.exit_code == 2 and not told.in_place and "the network of its host" in told.why and told.healed
     told = await second.run()
     assert told.exit_code == 2 and "which is not a node" in told.why
     assert connects(a, b) and not tables(first, second)
-    told = await hand([c], "pause").run()
+    told = await manual_fault([c], "pause").run()
     assert told.exit_code == 0 and told.exercised
 
 
-@real
-async def test_two_at_once_on_one_engine_do_not_disturb_each_other(theirs, client):
+@needs_engine
+async def test_concurrent_faults_on_one_engine_do_not_interfere(theirs, client):
     a, b = theirs["a"], theirs["b"]
-    first, second = hand([a, b], "partition", 60.0, shape="halves"), hand([a, b], "partition", 60.0, shape="halves")
+    first, second = manual_fault([a, b], "partition", 60.0, shape="halves"), manual_fault([a, b], "partition", 60.0, shape="halves")
     both = [asyncio.ensure_future(each.run()) for each in (first, second)]
     assert await until(lambda: first.result.in_place)
     assert await until(lambda: second.result.in_place or bool(second.result.why))
@@ -212,10 +212,10 @@ async def test_two_at_once_on_one_engine_do_not_disturb_each_other(theirs, clien
     assert await until(lambda: connects(a, b)) and not tables(first, second)
 
 
-@real
-async def test_what_another_run_kills_is_no_finding_of_this_one(theirs):
+@needs_engine
+async def test_kill_by_another_run_is_not_a_finding(theirs):
     a, b = theirs["a"], theirs["b"]
-    first, second, seen = hand([a, b], "clock", 60.0), hand([b], "restart"), []
+    first, second, seen = manual_fault([a, b], "clock", 60.0), manual_fault([b], "restart"), []
     first._handle_event = lambda kind, fields: seen.append((kind, fields.get("node")))
     running = asyncio.ensure_future(first.run())
     assert await until(lambda: first.result.in_place, 30)
@@ -226,11 +226,11 @@ async def test_what_another_run_kills_is_no_finding_of_this_one(theirs):
     assert [each for each in seen if "exit" in each[0]] == [("exit-by-others", "n2")]
 
 
-@real
+@needs_engine
 def test_ctrl_c_heals(theirs, client):
     b = theirs["b"]
     b.reload()  # a test before may have started it anew
-    process = begin("fault", "pause", "--containers", b.name, "--for", "60s", "--quiet")
+    process = start_command("fault", "pause", "--containers", b.name, "--for", "60s", "--quiet")
 
     def state():
         return Path(f"/proc/{b.attrs['State']['Pid']}/stat").read_text().rpartition(")")[2].split()[0]

@@ -9,12 +9,12 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.cli import run_command
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.judge.case import Question, read_case
+from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.store.plan import Plan, read_plan
-from splitbrain.harness.store.runs import new_run
-from tests.harness.foreign import MARK, STRICT, TARGET, WORKLOAD, command, get, write_history, write_run, write_verdict
+from splitbrain.harness.store.runs import create_run_folder
+from tests.harness.foreign import MARKER_CODE, STRICT, TARGET, WORKLOAD, run_cli_process, get, write_history, write_run, write_verdict
 
 
 class User:
@@ -50,7 +50,7 @@ class User:
 
     def record(self, plan, **history):
         """Store a run as this release does."""
-        folder = new_run(self.project / "store", plan, "abc123")
+        folder = create_run_folder(self.project / "store", plan, "abc123")
         write_history(folder, **history)
         self.executed()
         return folder
@@ -61,7 +61,7 @@ def user(tmp_path, monkeypatch, capsys):
     return User(tmp_path, monkeypatch, capsys)
 
 
-NAMING = {
+PLANS_WITH_CODE = {
     "target": 'target = "hook.py"\n',
     "workload": 'target = "etcd"\nworkload = "hook.py:Mine"\n',
     "module": 'target = "etcd"\nworkload = "planted_hook:Mine"\n',
@@ -71,11 +71,11 @@ NAMING = {
 }
 
 
-@pytest.mark.parametrize("how", NAMING)
+@pytest.mark.parametrize("how", PLANS_WITH_CODE)
 @pytest.mark.parametrize("verb", ["check", "explain", "show", "open", "run", "shrink"])
 def test_no_command_imports_what_a_foreign_plan_names(user, verb, how):
     run = user.project / "store" / "theirs"
-    write_run(run, NAMING[how].replace("RUN", str(run)))
+    write_run(run, PLANS_WITH_CODE[how].replace("RUN", str(run)))
     for name in ("store/theirs/hook.py", "store/hook.py", "lib/planted_hook.py"):
         user.file(name, WORKLOAD)
     sys.path.append(str(user.project / "lib"))
@@ -85,7 +85,7 @@ def test_no_command_imports_what_a_foreign_plan_names(user, verb, how):
 
 
 def test_serve_list_convert_and_diff_import_nothing(user):
-    run = write_run(user.project / "store" / "theirs", NAMING["target"])
+    run = write_run(user.project / "store" / "theirs", PLANS_WITH_CODE["target"])
     (run / "hook.py").write_text(TARGET)
     for file in run.iterdir():
         os.utime(file, (0, 0))  # else it seems to be running
@@ -96,7 +96,7 @@ def test_serve_list_convert_and_diff_import_nothing(user):
 
 
 def test_a_run_that_needs_code_shows_its_stored_verdict_until_the_code_is_allowed(user):
-    run = write_run(user.project / "theirs", NAMING["workload"])
+    run = write_run(user.project / "theirs", PLANS_WITH_CODE["workload"])
     (run / "hook.py").write_text(WORKLOAD)
     write_verdict(run)
     for verb in ("check", "explain", "show"):
@@ -110,7 +110,7 @@ def test_a_run_that_needs_code_shows_its_stored_verdict_until_the_code_is_allowe
 
 
 def test_a_run_folder_with_the_name_of_a_python_file_is_shown_as_a_run(user):
-    user.file("hook.py", MARK)
+    user.file("hook.py", MARKER_CODE)
     write_verdict(write_run(user.project / "hook.py:run"))
     assert (user("show", "hook.py:run")[0], user.executed()) == (1, None)
 
@@ -118,7 +118,7 @@ def test_a_run_folder_with_the_name_of_a_python_file_is_shown_as_a_run(user):
 @pytest.mark.parametrize("spec", ['{"name": "rule.py:Rule"}', '{"name": "linearizable", "options": {"model": "rule.py:Model"}}'])
 def test_stored_checkers_are_data_too(user, spec):
     run = write_run(user.project / "theirs", 'target = "gone.py"\nworkload = "register"\n')
-    (run / "rule.py").write_text(MARK)
+    (run / "rule.py").write_text(MARKER_CODE)
     (run / "checks.json").write_text(f'{{"target": [{spec}]}}')
     code, output = user("check", run)
     assert (code, user.executed()) == (254, None) and str(run / "rule.py") in output
@@ -129,11 +129,11 @@ def test_an_option_of_a_foreign_plan_cannot_name_code_through_the_users_workload
     mine = user.file("mine.py", f"import splitbrain as sb\n{WORKLOAD}{more}    def __init__(self, context): self.context = context\n")
     mine.write_text(mine.read_text() + "    def requires(self): return []\n")
     run = write_run(user.project / "store" / "old", f'target = "etcd"\nworkload = "{mine}"\nworkload_options.rule = "store/old/rule.py"\n')
-    (run / "rule.py").write_text(MARK)
+    (run / "rule.py").write_text(MARKER_CODE)
     assert (user("check", run)[0], user.executed()) == (254, str(mine))
 
 
-def test_an_earlier_run_is_the_users_own_if_it_names_a_file_of_the_project(user):
+def test_old_run_is_trusted_if_it_names_a_file_of_the_project(user):
     mine = user.file("ext/mine.py", WORKLOAD)
     run = write_run(user.project / "store" / "old", f'target = "etcd"\nworkload = "{mine}:Mine"\n')
     assert (user("check", run)[0], user.executed()) == (1, str(mine))
@@ -146,7 +146,7 @@ def test_an_earlier_run_is_the_users_own_if_it_names_a_file_of_the_project(user)
 
 
 @pytest.mark.parametrize("name", ["store/mine.py", "store/other/mine.py", "link/mine.py", "link.py", "env/site-packages/mine.py"])
-def test_files_in_the_store_behind_links_or_installed_are_not_the_users_own(user, name):
+def test_files_in_the_store_behind_links_or_installed_are_untrusted(user, name):
     for real in ("store/mine.py", "store/other/mine.py", "env/site-packages/mine.py"):
         user.file(real, WORKLOAD)
     (user.project / "link").symlink_to("store")
@@ -155,14 +155,14 @@ def test_files_in_the_store_behind_links_or_installed_are_not_the_users_own(user
     assert (user("check", run)[0], user.executed()) == (254, None)
 
 
-def test_a_new_run_is_the_users_own_from_every_folder_and_after_it_was_moved(user):
+def test_new_run_is_trusted_from_any_folder_and_after_a_move(user):
     mine = user.file("ext/mine.py", WORKLOAD)
     run = user.record(Plan("etcd", workload=f"{mine}:Mine", seed=2))
     assert 'workload = "./ext/mine.py:Mine"' in (run / "plan.toml").read_text()
     moved = shutil.move(run, user.root / "archived")
     (moved / "plan.toml").write_text((moved / "plan.toml").read_text().replace("time_limit = 30.0", "time_limit = 60.0"))
-    assert command(user.root, "check", moved)[0] == 1 and user.executed() == str(mine)
-    assert command(user.root, "check", moved, XDG_STATE_HOME=str(user.root / "another"))[0] == 254 and user.executed() is None
+    assert run_cli_process(user.root, "check", moved)[0] == 1 and user.executed() == str(mine)
+    assert run_cli_process(user.root, "check", moved, XDG_STATE_HOME=str(user.root / "another"))[0] == 254 and user.executed() is None
 
 
 def test_a_copy_of_the_users_plan_does_not_make_other_code_trusted(user):
@@ -184,13 +184,13 @@ def test_without_a_writable_home_the_record_is_in_a_private_temporary_folder(use
     user.monkeypatch.setenv("TMPDIR", str(user.root / "tmp"))
     mine = user.file("mine.py", WORKLOAD)
     run = user.record(Plan("etcd", workload=str(mine), seed=2))
-    assert command(user.root, "check", run)[0] == 1 and user.executed() == str(mine)
+    assert run_cli_process(user.root, "check", run)[0] == 1 and user.executed() == str(mine)
     (record,) = (user.root / "tmp").glob("splitbrain-state-*")
     record.chmod(0o777)  # now anybody could have written it
-    assert command(user.root, "check", run)[0] == 254
+    assert run_cli_process(user.root, "check", run)[0] == 254
 
 
-def test_a_run_from_a_worker_becomes_the_users_own_only_with_the_code_that_was_sent(user):
+def test_run_from_a_worker_is_trusted_only_with_the_code_that_was_sent(user):
     from splitbrain.harness.store.provenance import adopt_run
 
     mine = user.file("mine.py", WORKLOAD)
@@ -200,7 +200,7 @@ def test_a_run_from_a_worker_becomes_the_users_own_only_with_the_code_that_was_s
         assert (user("check", run)[0], user.executed()) == wanted
 
 
-def test_an_artifact_is_judged_by_its_targets_checkers_without_the_target_and_replayed_with_it(user):
+def test_ci_artifact_is_checked_without_its_target_and_replayed_with_it(user):
     run = user.record(Plan(str(user.file("db/shelf.py", TARGET + STRICT)), workload="register", seed=2), stale=False)
     (run / "logs" / "n1").mkdir()
     (run / "logs" / "n1" / "service.log").write_text("00:00:00.000 page 7 is corrupt\n")
@@ -273,7 +273,7 @@ def test_the_users_own_program_and_hosts_are_replayed_without_a_flag(user):
     assert 'bin = "./node"' in (run / "plan.toml").read_text()
     user.monkeypatch.chdir(user.root)
     assert user("run", run)[0] == 0 and user.started[0].target_options["bin"] == str(node)
-    hosts = new_run(user.root / "store", Plan("etcd", nodes=1, seed=2, ssh_hosts=["db.invalid"]), "def456")
+    hosts = create_run_folder(user.root / "store", Plan("etcd", nodes=1, seed=2, ssh_hosts=["db.invalid"]), "def456")
     assert user("run", hosts)[0] == 0
 
 
@@ -288,12 +288,12 @@ def test_nothing_is_written_through_a_link(user, link):
 
 
 def test_shrink_does_not_write_through_a_linked_folder(user):
-    from splitbrain.harness.cli.shrink_command import _write
-    from splitbrain.harness.experiments.smaller import Small
+    from splitbrain.harness.cli.commands.shrink_command import _write_result
+    from splitbrain.harness.experiments.reductions import ShrinkCase
 
     run, notes = write_run(user.project / "theirs"), user.file("mine/plan.toml", "mine")
     (run / "shrunk").symlink_to(notes.parent)
-    assert read_plan(_write(Small(Plan("etcd"), []), run / "shrunk")).target == "etcd"
+    assert read_plan(_write_result(ShrinkCase(Plan("etcd"), []), run / "shrunk")).target == "etcd"
     assert notes.read_text() == "mine"
 
 
@@ -308,23 +308,23 @@ def test_no_file_behind_a_link_and_no_foreign_page_is_served(user):
     assert "the stored witness" in page and "their_script" not in page and "my-diary" not in page
     packed = zipfile.ZipFile(io.BytesIO(get(run.parent, "/run/theirs/zip")))
     assert not any(b"my-diary" in packed.read(name) for name in packed.namelist())
-    assert not read_case(run, Question()).context.logs
+    assert not read_case(run, CheckRequest()).context.logs
     (run / "report.html").unlink()
     (run / "history.jsonl").unlink()
     (run / "history.jsonl").symlink_to(private)
     assert "is a link" in get(run.parent, "/run/theirs").decode()
 
 
-def test_only_the_page_of_the_users_own_run_is_kept(user):
+def test_report_page_is_cached_only_for_the_users_own_run(user):
     theirs = write_run(user.project / "theirs")
     assert user("open", theirs)[0] == 0 and not (user.root / "state").exists()
     mine = user.record(Plan("etcd", workload="register", seed=2))
     assert user("open", mine)[0] == 0
     written = (mine / "report.html").stat().st_ino
-    assert command(user.root, "open", mine)[0] == 0 and (mine / "report.html").stat().st_ino == written
+    assert run_cli_process(user.root, "open", mine)[0] == 0 and (mine / "report.html").stat().st_ino == written
 
 
-def test_the_page_of_a_read_only_folder_is_not_the_one_in_it(user):
+def test_read_only_folder_gets_a_fresh_page_in_a_temporary_file(user):
     run = write_run(user.project / "theirs")
     write_verdict(run)
     (run / "report.html").write_text("theirs")

@@ -17,7 +17,7 @@ def load(name):
     return module
 
 
-def test_files_that_are_no_histories_or_not_quite(tmp_path, monkeypatch):
+def test_garbage_files_give_verdict_or_clear_error(tmp_path, monkeypatch):
     for name in ("garbage", "proof"):
         monkeypatch.setitem(sys.modules, name, None)
         load(name)

@@ -4,9 +4,9 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators.bursts import stagger_in_bursts
-from splitbrain.harness.generators.core import Context
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators.bursts import stagger_in_bursts
+from splitbrain.harness.core.generators.core import Context
 
 
 @pytest.mark.parametrize(("threads", "burst"), [(1, 1), (2, 2), (6, 6), (100, 8)])

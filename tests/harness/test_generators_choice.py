@@ -2,34 +2,34 @@
 
 from collections import Counter
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators import PENDING
-from splitbrain.harness.generators.choose import Candidate, soonest
-from splitbrain.harness.generators.simulate import perfect_info, quick
-from splitbrain.harness.op import INVOKE, Op
-from tests.harness.schedules import a, done_after, fs, invocations, lines, simulate, values
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators import PENDING
+from splitbrain.harness.core.generators.choose import Candidate, pick_soonest
+from splitbrain.harness.core.generators.simulate import perfect_info, quick
+from splitbrain.harness.core.op import INVOKE, Op
+from tests.harness.generator_helpers import a, done_after, fs, invocations, lines, simulate, values
 
 
-def asked(time):
+def make_invocation(time):
     return Op(-1, time, 0, INVOKE, "a")
 
 
 def test_soonest_rule():
-    none, pending, early, late = Candidate(None, "n"), Candidate(PENDING, "p"), Candidate(asked(1), "e"), Candidate(asked(2), "l")
+    none, pending, early, late = Candidate(None, "n"), Candidate(PENDING, "p"), Candidate(make_invocation(1), "e"), Candidate(make_invocation(2), "l")
     for other in (pending, early, late):
-        assert soonest(none, other) is other and soonest(other, none) is other
+        assert pick_soonest(none, other) is other and pick_soonest(other, none) is other
     for other in (early, late):
-        assert soonest(pending, other) is other and soonest(other, pending) is other
-    assert soonest(early, late) is early and soonest(late, early) is early
-    assert soonest(None, none) is none
+        assert pick_soonest(pending, other) is other and pick_soonest(other, pending) is other
+    assert pick_soonest(early, late) is early and pick_soonest(late, early) is early
+    assert pick_soonest(None, none) is none
 
 
-def test_ties_are_uniform_over_a_fold_of_children_with_unlike_weights():
+def test_ties_are_won_in_proportion_to_weights():
     wins = Counter()
     for seed in range(12_000):
         best = None
         for tag, weight in (("a", 1), ("b", 2), ("c", 3)):
-            best = soonest(best, Candidate(asked(5), tag, weight, seed))
+            best = pick_soonest(best, Candidate(make_invocation(5), tag, weight, seed))
         wins[best.tag] += 1
     assert best.weight == 6
     assert 1800 < wins["a"] < 2200 and 3800 < wins["b"] < 4200 and 5800 < wins["c"] < 6200  # 2000, 4000, 6000 ± 4 sigma
@@ -52,7 +52,7 @@ def test_any_ends_when_all_have_ended_and_shortest_any_when_one_has():
     assert fs(gen.shortest_any([a("x")], [a("x")])) == "x"
 
 
-def test_any_starves_nobody():
+def test_any_starves_no_child():
     counts = Counter(fs(gen.limit(900, gen.any_of(*(gen.repeat(a(f)) for f in "xyz"))), quick, clients=1, nemeses=()))
     assert min(counts.values()) > 240  # 300 ± 4 sigma
 
@@ -102,27 +102,27 @@ class Listener(gen.Generator):
         return self
 
 
-def test_mix_draws_in_proportion_to_weights_and_replays():
+def test_mix_samples_by_weight_and_is_reproducible():
     one = fs(gen.limit(4000, gen.weighted((3, gen.repeat(a("x"))), (1, gen.repeat(a("y"))), seed=5)), quick)
     assert 2890 < Counter(one)["x"] < 3110  # 3000 ± 4 sigma
     assert one == fs(gen.limit(4000, gen.weighted((3, gen.repeat(a("x"))), (1, gen.repeat(a("y"))), seed=5)), quick)
     assert one != fs(gen.limit(4000, gen.weighted((3, gen.repeat(a("x"))), (1, gen.repeat(a("y"))), seed=6)), quick)
 
 
-def test_mix_drops_exhausted_children_and_passes_by_pending_ones():
+def test_mix_drops_exhausted_children_and_skips_pending_ones():
     assert Counter(fs(gen.mix([a("x")] * 2, [a("y")] * 7, []))) == {"x": 2, "y": 7}
     busy = gen.on_threads(lambda t: t == "nobody", a("p"))  # pending for ever
     assert fs(gen.clients(gen.limit(5, gen.mix(busy, gen.repeat(a("x")))))) == "xxxxx"
     assert fs(gen.mix()) == ""
 
 
-def test_flip_flop_alternates_and_ends_with_the_one_that_is_due():
+def test_flip_flop_alternates_until_next_child_is_exhausted():
     assert fs(gen.flip_flop([a("x")] * 2, gen.repeat(a("y"))), quick) == "xyxy"
     assert fs(gen.flip_flop(gen.repeat(a("x")), [a("y")]), quick) == "xyx"
     assert fs(gen.flip_flop([a("x")] * 2, [a("y")] * 2, [a("z")] * 2), quick) == "xyzxyz"
 
 
-def test_flip_flop_counts_no_update_of_others():
+def test_flip_flop_ignores_events_of_other_threads():
     hits = gen.nemesis(gen.flip_flop(gen.repeat(a("k")), gen.repeat(a("s"))))
     assert fs(gen.any_of(gen.limit(4, hits), gen.clients(gen.limit(9, gen.repeat(a("r")))))).replace("r", "") == "ksks"
 
@@ -144,7 +144,7 @@ def test_filter_asks_again_until_one_passes():
     assert values(gen.filter_ops(lambda op: False, [a("x", n) for n in range(6)])) == []
 
 
-def test_process_limit_ends_before_a_process_too_many_takes_part():
+def test_process_limit_ends_before_exceeding_limit():
     # every op crashes, and each crash makes a new process: of two clients five processes may take part
     history = simulate(gen.clients(gen.process_limit(5, gen.repeat(a("x")))), perfect_info, clients=2)
     assert [op.process for op in history if op.type == "invoke"] == [
@@ -190,7 +190,7 @@ def test_on_update_changes_the_child_at_events():
     assert fs(gen.OnUpdate(stop_at_fail, gen.repeat(a("x"))), done_after(10, "fail"), clients=1, nemeses=()) == "x"
 
 
-def test_completions_keep_what_was_asked():
+def test_completions_keep_ext_node_and_process():
     assert [op.ext for op in simulate(a("x", 1, ext={"level": "ONE"}, node="n2"))] == [{"level": "ONE"}] * 2
     assert [op.node for op in simulate(a("x", 1, node="n2"))] == ["n2", "n2"]
     assert lines(a("x", process=1)) == [(0, 1, "invoke", "x"), (10, 1, "ok", "x")]

@@ -8,23 +8,23 @@ import pytest
 from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators.simulate import perfect_info, quick, simulate
-from splitbrain.harness.op import FAIL, INFO, OK, Op
-from tests.harness.schedules import a, done_after, invocations
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators.simulate import perfect_info, quick, simulate
+from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from tests.harness.generator_helpers import a, done_after, invocations
 
 
-def keys(n):
+def make_key_source(n):
     return lambda i: f"k{i}" if i < n else None
 
 
-def found(generator, complete=quick, **more):
+def keyed_invocations(generator, complete=quick, **more):
     return [(op.process, op.value["key"], op.f, op.value["value"]) for op in simulate(generator, complete, **more) if op.type == "invoke"]
 
 
 def test_sequential_keys_one_after_the_other_on_all_threads():
-    generator = gen.clients(gen.sequential_keys(keys(3), lambda key: [a("w", key + "!"), a("r")]))
-    assert found(generator, done_after(10)) == [
+    generator = gen.clients(gen.sequential_keys(make_key_source(3), lambda key: [a("w", key + "!"), a("r")]))
+    assert keyed_invocations(generator, done_after(10)) == [
         (0, "k0", "w", "k0!"),
         (1, "k0", "r", None),
         (0, "k1", "w", "k1!"),
@@ -39,7 +39,7 @@ def test_concurrent_keys_give_each_group_a_key_and_the_next_unused_one():
     def complete(op):
         return done_after(30 if op.process > 1 else 10)(op)
 
-    ops = found(gen.clients(gen.concurrent_keys(2, keys(5), lambda key: [a("x")] * 4)), complete, clients=4)
+    ops = keyed_invocations(gen.clients(gen.concurrent_keys(2, make_key_source(5), lambda key: [a("x")] * 4)), complete, clients=4)
     owners = defaultdict(set)
     for process, key, _, _ in ops:
         owners[key].add(process // 2)
@@ -50,12 +50,12 @@ def test_concurrent_keys_give_each_group_a_key_and_the_next_unused_one():
 
 def test_concurrent_keys_leave_the_nemesis_alone():
     generator = gen.limit(40, gen.concurrent_keys(1, lambda i: i, lambda key: [a("x")] * 3))
-    assert {p for p, _, _, _ in found(generator, clients=3)} == {0, 1, 2}
+    assert {p for p, _, _, _ in keyed_invocations(generator, clients=3)} == {0, 1, 2}
 
 
-def test_concurrent_keys_want_whole_groups():
+def test_concurrent_keys_require_whole_groups():
     with pytest.raises(AssertionError, match="3 threads cannot be split into groups of 2"):
-        found(gen.clients(gen.concurrent_keys(2, keys(3), lambda key: a("x"))), clients=3)
+        keyed_invocations(gen.clients(gen.concurrent_keys(2, make_key_source(3), lambda key: a("x"))), clients=3)
 
 
 @pytest.mark.parametrize("keyed", [gen.sequential_keys, lambda of, make: gen.concurrent_keys(1, of, make)])
@@ -66,18 +66,18 @@ def test_a_keys_generator_sees_its_own_values(keyed):
         seen.append((event.type, event.value))
         return child
 
-    found(gen.clients(keyed(keys(2), lambda key: gen.OnUpdate(note, [a("w", key + "a"), gen.synchronize(a("w", key + "b"))]))), clients=1)
+    keyed_invocations(gen.clients(keyed(make_key_source(2), lambda key: gen.OnUpdate(note, [a("w", key + "a"), gen.synchronize(a("w", key + "b"))]))), clients=1)
     wanted = [("invoke", "k0a"), ("ok", "k0a"), ("invoke", "k0b"), ("invoke", "k1a"), ("ok", "k1a"), ("invoke", "k1b")]
     assert [event for event in seen if event[1][-1] == "a" or event[0] == "invoke"] == wanted
 
 
 @pytest.mark.parametrize("keyed", [gen.sequential_keys, lambda of, make: gen.concurrent_keys(1, of, make)])
-def test_sleeps_inside_a_key_are_sleeps(keyed):
-    generator = gen.clients(keyed(keys(2), lambda key: [a("x"), gen.sleep(50e-9), gen.log("half"), a("y")]))
+def test_sleep_and_log_work_inside_a_key(keyed):
+    generator = gen.clients(keyed(make_key_source(2), lambda key: [a("x"), gen.sleep(50e-9), gen.log("half"), a("y")]))
     assert [t for t, _, _ in invocations(generator, clients=1)] == [0, 60, 70, 130]
 
 
-def test_kept_answers_know_of_threads_that_sleep_for_others():
+def test_cached_answers_expire_when_thread_sleeps_for_other_generator():
     # the sleep takes thread 1 away and gives it back without an event: its group must not offer it meanwhile, nor forget it after
     sleeper = gen.on_threads(lambda t: t == 1, gen.sleep(50e-9))
     keyed = gen.concurrent_keys(1, lambda i: i, lambda key: [a("x")] * 3)
@@ -96,10 +96,10 @@ def test_a_key_that_waits_for_the_clock_is_asked_again():
     assert [t for t, _, f in invocations(generator, clients=2) if f in "oy"] == [0, 50]
 
 
-def test_a_key_that_crashes_too_often_makes_way():
-    generator = gen.clients(gen.concurrent_keys(2, keys(2), lambda key: gen.process_limit(4, gen.repeat(a("x")))))
+def test_key_with_too_many_crashes_is_replaced_by_next():
+    generator = gen.clients(gen.concurrent_keys(2, make_key_source(2), lambda key: gen.process_limit(4, gen.repeat(a("x")))))
     per_key = defaultdict(set)
-    for process, key, _, _ in found(generator, perfect_info, clients=2):
+    for process, key, _, _ in keyed_invocations(generator, perfect_info, clients=2):
         per_key[key].add(process)
     assert per_key["k0"].isdisjoint(per_key["k1"])
     assert all(len(processes) <= 4 for processes in per_key.values())
@@ -145,7 +145,7 @@ def nest(leaf, wraps):
     per_key=st.integers(2, 3),
     ends=st.lists(st.tuples(st.sampled_from([OK, FAIL, INFO]), st.integers(0, 60)), min_size=1, max_size=12),
 )
-def test_laws_under_any_crashes(leaf, wraps, keyed, groups, per_key, ends):
+def test_invariants_hold_under_any_crashes(leaf, wraps, keyed, groups, per_key, ends):
     if "reserve" in wraps:  # one thread cannot be shared out again: such a child would wait for ever
         assume(wraps.count("reserve") == 1 and not {"thread", "each-process"} & set(wraps))
     make, clients = nest(leaf, wraps), groups * per_key

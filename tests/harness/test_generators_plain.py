@@ -7,23 +7,23 @@ import itertools
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators import PENDING, Context
-from splitbrain.harness.generators.simulate import imperfect, perfect_info, quick
-from tests.harness.schedules import a, fs, invocations, lines, numbered, simulate, values
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators import PENDING, Context
+from splitbrain.harness.core.generators.simulate import imperfect, perfect_info, quick
+from tests.harness.generator_helpers import a, fs, invocations, lines, numbered, simulate, values
 
 # Threads in order of how long they have been free: 0, 1, "nemesis". Each op takes the first free one.
 
 
-def test_a_mapping_is_that_op_once():
+def test_mapping_yields_its_op_once():
     assert lines(a("x")) == [(0, 0, "invoke", "x"), (10, 0, "ok", "x")]
 
 
-def test_nothing_is_exhausted():
+def test_none_and_empty_lists_are_exhausted():
     assert simulate(None) == [] and simulate([]) == [] and simulate([None, [], [None]]) == []
 
 
-def test_a_list_is_each_element_in_turn_over_threads_as_they_come_free():
+def test_list_yields_elements_in_order_on_free_threads():
     assert lines([a("x"), a("y"), a("z"), a("w")]) == [
         (0, 0, "invoke", "x"),
         (0, 1, "invoke", "y"),
@@ -36,7 +36,7 @@ def test_a_list_is_each_element_in_turn_over_threads_as_they_come_free():
     ]
 
 
-def test_an_endless_iterable_is_drawn_only_as_far_as_it_is_needed():
+def test_endless_iterable_is_consumed_lazily():
     drawn = []
 
     def source():
@@ -75,7 +75,7 @@ def test_a_function_may_see_the_context():
 
 
 @pytest.mark.parametrize("thing", [7, "text", b"bytes", object()])
-def test_what_is_no_generator_is_refused(thing):
+def test_lift_rejects_other_types(thing):
     with pytest.raises(TypeError, match="is not a generator"):
         gen.lift(thing)
 
@@ -85,7 +85,7 @@ def test_pending_without_a_free_thread():
     assert op is PENDING
 
 
-def test_limit_and_once_count_ops_not_questions():
+def test_limit_and_once_count_ops_not_calls():
     assert fs(gen.limit(2, gen.repeat(a("x")))) == "xx"
     assert fs(gen.once([a("x"), a("y")])) == "x"
     assert fs(gen.limit(5, [a("x")])) == "x"
@@ -116,7 +116,7 @@ def test_pending_changes_no_counter():
         assert op.f == "a" and op.time == 0
 
 
-def test_repeat_asks_the_unchanged_child():
+def test_repeat_never_advances_its_child():
     assert fs(gen.repeat([a("x"), a("y")], 3)) == "xxx"  # always the first element: the child never advances
     assert fs(gen.repeat(None)) == ""
     assert fs(gen.limit(4, gen.repeat(a("x")))) == "xxxx"
@@ -129,7 +129,7 @@ def test_cycle_restarts_the_original():
     assert fs(gen.cycle(gen.limit(2, gen.repeat(a("x"))), 0)) == ""
 
 
-def test_draws_are_the_same_however_often_they_are_asked():
+def test_random_ops_are_same_on_repeated_calls():
     generator = gen.Drawn(7, lambda dice, n: a("x", dice.below(1000)) if n < 4 else None)
     ctx = Context(0, frozenset((0,)), (0,), {0: 0}, 1)
     asked = [generator.op(ctx)[0].value for _ in range(5)]
@@ -138,7 +138,7 @@ def test_draws_are_the_same_however_often_they_are_asked():
     assert len({value for _, value in values(generator)}) > 1
 
 
-def test_until_ok_goes_on_over_fail_and_info():
+def test_until_ok_continues_after_fail_and_info():
     # one thread: fail, info, ok in turn; the info retires process 0, so the third op is process 1's
     assert lines(gen.until_ok(gen.repeat(a("x"))), imperfect(1), clients=1, nemeses=()) == [
         (0, 0, "invoke", "x"),
@@ -160,7 +160,7 @@ def test_until_ok_is_not_ended_by_the_oks_of_others():
     assert sorted(fs(gen.any_of(others, mine), complete)) == list("mmmmooo")
 
 
-def test_until_ok_does_not_take_a_sleeps_thread_for_an_op_of_its_own():
+def test_until_ok_does_not_track_sleep_as_pending_op():
     def complete(op):
         return quick(op) if op.f == "o" else perfect_info(op)
 
@@ -168,7 +168,7 @@ def test_until_ok_does_not_take_a_sleeps_thread_for_an_op_of_its_own():
     assert fs(gen.clients([gen.any_of(mine, gen.limit(1, gen.repeat(a("o")))), a("z")]), complete, clients=1).count("m") == 3
 
 
-def test_sleep_and_log_take_a_thread_and_are_in_no_history():
+def test_sleep_and_log_occupy_thread_but_are_not_recorded():
     assert lines([a("x"), gen.sleep(1), gen.log("half-way"), a("y")], clients=1, nemeses=()) == [
         (0, 0, "invoke", "x"),
         (10, 0, "ok", "x"),

@@ -4,18 +4,18 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators import Context
-from splitbrain.harness.generators.simulate import perfect_info, quick, simulate
-from tests.harness.schedules import a, done_after, fs, invocations, lines
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators import Context
+from splitbrain.harness.core.generators.simulate import perfect_info, quick, simulate
+from tests.harness.generator_helpers import a, done_after, fs, invocations, lines
 
-LINES = ("nemesis", "nemesis:0", "nemesis:1")
+NEMESIS_THREADS = ("nemesis", "nemesis:0", "nemesis:1")
 
 
 def test_clients_and_nemesis_see_only_their_threads():
-    assert {p for _, p, _ in invocations(gen.clients([a("x")] * 6), nemeses=LINES)} == {0, 1}
-    assert {p for _, p, _ in invocations(gen.nemesis([a("x")] * 6), nemeses=LINES)} == set(LINES)
-    assert {p for _, p, _ in invocations(gen.nemesis([a("x")] * 6, "nemesis:1"), nemeses=LINES)} == {"nemesis:1"}
+    assert {p for _, p, _ in invocations(gen.clients([a("x")] * 6), nemeses=NEMESIS_THREADS)} == {0, 1}
+    assert {p for _, p, _ in invocations(gen.nemesis([a("x")] * 6), nemeses=NEMESIS_THREADS)} == set(NEMESIS_THREADS)
+    assert {p for _, p, _ in invocations(gen.nemesis([a("x")] * 6, "nemesis:1"), nemeses=NEMESIS_THREADS)} == {"nemesis:1"}
     assert {p for _, p, _ in invocations(gen.on_threads(lambda t: t in (1, 3), [a("x")] * 6), clients=5)} == {1, 3}
 
 
@@ -100,7 +100,7 @@ def test_reserve_gives_each_child_its_own_threads():
     assert owners == {"x": {0, 1}, "y": {2}, "z": {3, 4}}
 
 
-def test_reserve_draws_ties_by_number_of_threads():
+def test_reserve_breaks_ties_by_number_of_threads():
     generator = gen.reserve(3, gen.repeat(a("x")), gen.repeat(a("y")))
     ctx = Context(0, frozenset(range(4)), (0, 1, 2, 3), {t: t for t in range(4)}, 4)
     counts = Counter()
@@ -110,11 +110,11 @@ def test_reserve_draws_ties_by_number_of_threads():
     assert 2890 < counts["x"] < 3110  # 3000 ± 4 sigma
 
 
-def test_reserve_ends_when_all_children_have_and_goes_on_with_the_rest():
+def test_reserve_continues_until_all_children_end():
     assert Counter(fs(gen.clients(gen.reserve(1, [a("x")], [a("y")] * 5)), clients=2)) == {"x": 1, "y": 5}
 
 
-def test_reserve_says_at_once_that_there_are_too_few_threads():
+def test_reserve_fails_at_once_with_too_few_threads():
     with pytest.raises(AssertionError, match="2 client threads are too few"):
         fs(gen.clients(gen.reserve(3, gen.repeat(a("x")), gen.repeat(a("y")))), clients=2)
 
@@ -155,7 +155,7 @@ def test_a_barrier_waits_for_a_sleeping_thread():
     assert [(t, f) for t, _, f in found] == [(0, "x"), (50, "y")]
 
 
-def test_lines_interleave_exactly():
+def test_nemesis_and_client_ops_interleave():
     assert lines(
         gen.any_of(gen.nemesis([a("k")], "nemesis:0"), gen.clients([a("x")])), clients=1, nemeses=("nemesis:0",), complete=quick
     ) in (

@@ -2,11 +2,11 @@
 
 import itertools
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.generators import PENDING, Context
-from splitbrain.harness.generators.dice import mix64
-from splitbrain.harness.generators.simulate import SECOND, quick, simulate
-from tests.harness.schedules import a, done_after, fs, invocations, lines
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.generators import PENDING, Context
+from splitbrain.harness.core.generators.rng import mix64
+from splitbrain.harness.core.generators.simulate import SECOND, quick, simulate
+from tests.harness.generator_helpers import a, done_after, fs, invocations, lines
 
 
 def test_time_limit_counts_from_its_first_op_and_stops_new_invocations_only():
@@ -45,7 +45,7 @@ def test_asking_for_an_op_in_the_future_starts_no_limit():
     assert after.op(ctx.at(51)) == (None, None)  # y is due at 150, the limit ended at 60
 
 
-def test_stagger_is_a_total_rate_drawn_from_its_state():
+def test_stagger_rate_is_deterministic_and_independent_of_threads():
     dt, seed = 100, 3 << 20
     due, expected = 0, []
     for n in range(6):  # the definition: the next op is due uniformly within [0, 2 dt) after this one's time
@@ -57,7 +57,7 @@ def test_stagger_is_a_total_rate_drawn_from_its_state():
     assert len({b - a for a, b in itertools.pairwise(expected)}) > 2
 
 
-def test_stagger_is_as_fast_as_asked_on_average():
+def test_stagger_keeps_mean_rate():
     found = invocations(gen.stagger(1e-6, [a("x")] * 4000, seed=1), quick)
     assert 0.95e-6 < found[-1][0] / SECOND / 4000 < 1.05e-6
 
@@ -67,7 +67,7 @@ def test_stagger_sends_a_late_op_at_once():
     assert [t for t, _, _ in invocations(gen.stagger(10e-9, [a("x")] * 3), done_after(1000), clients=1, nemeses=())] == [0, 1000, 2000]
 
 
-def test_delay_keeps_a_distance_and_catches_nothing_up():
+def test_delay_keeps_minimum_gap_without_catching_up():
     assert [t for t, _, _ in invocations(gen.delay(30e-9, [a("x")] * 4), quick)] == [0, 30, 60, 90]
     # the second op waits for the thread until 100: the third comes 30 after it, not at 60
     assert [t for t, _, _ in invocations(gen.delay(30e-9, [a("x")] * 3), done_after(100), clients=1, nemeses=())] == [0, 100, 200]
@@ -75,7 +75,7 @@ def test_delay_keeps_a_distance_and_catches_nothing_up():
     assert [t for t, _, _ in invocations(held, done_after(100), clients=2, nemeses=())] == [0, 100, 130]
 
 
-def test_an_op_in_the_future_is_asked_for_again_and_others_go_before_it():
+def test_future_op_is_requested_again_after_earlier_events():
     # y is due at 50; x's completion at 10 comes first, and changes what is asked
     soon = gen.delay(50e-9, [a("x"), a("y")])
     assert lines(soon, clients=1, nemeses=()) == [(0, 0, "invoke", "x"), (10, 0, "ok", "x"), (50, 0, "invoke", "y"), (60, 0, "ok", "y")]
@@ -102,7 +102,7 @@ def test_sleep_holds_only_its_own_thread():
     assert [(t, p) for t, p, f in found if f == "h"] == [(100, "nemesis")]
 
 
-def test_load_that_ends_with_its_faults():
+def test_endless_load_ends_with_the_nemesis():
     # As in a real run. A child ends when its last op is dispatched, so the load lasts through a final sleep only if something follows it.
     def run(*last):
         timing = gen.nemesis([gen.sleep(50e-9), a("h"), gen.sleep(20e-9), *last], "nemesis")

@@ -9,9 +9,9 @@ import pytest
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.by_hand import probing
+from splitbrain.harness.cli.diagnostics import probing
 from splitbrain.harness.clusters.docker import helper
-from splitbrain.harness.clusters.docker.engine import STARTED, own_labels
+from splitbrain.harness.clusters.docker.engine import STARTED, run_labels
 
 
 class SlowEngine:
@@ -50,12 +50,12 @@ def test_a_container_whose_creation_timed_out_is_removed():
 @pytest.mark.parametrize("failure", [APIError("busy", SimpleNamespace(status_code=409)), requests.ReadTimeout()])
 def test_removal_is_repeated_until_the_container_is_gone(failure):
     engine = SlowEngine(failure, once={})
-    assert helper.remove(engine, "once") and engine.there == {}
+    assert helper.remove_container(engine, "once") and engine.there == {}
 
 
 def test_only_helpers_of_dead_owners_are_swept():
-    alive = own_labels("aaaaaa", os.getpid(), "once")
-    kept_node = {**own_labels("bbbbbb", os.getpid(), "node"), STARTED: "0"}
+    alive = run_labels("aaaaaa", os.getpid(), "once")
+    kept_node = {**run_labels("bbbbbb", os.getpid(), "node"), STARTED: "0"}
     engine = SlowEngine(alive=alive, dead={**alive, STARTED: "0"}, kept_node=kept_node)
     helper.remove_abandoned(engine)
     assert set(engine.there) == {"alive", "kept_node"}
@@ -70,10 +70,10 @@ time.sleep(600)
 
 
 def test_a_probe_that_takes_too_long_may_clean_up(tmp_path, monkeypatch):
-    monkeypatch.setattr(probing, "LIMIT_S", 0.01)
+    monkeypatch.setattr(probing, "PROBE_TIMEOUT_S", 0.01)
     container = tmp_path / "container"
     container.touch()
     with subprocess.Popen([sys.executable, "-c", PROBE, container], stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         process.stdout.readline()
-        assert "did not answer" in probing._answer(process).why
+        assert "did not answer" in probing._read_probe_result(process).why
     assert not container.exists()

@@ -5,44 +5,44 @@ import threading
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.run.final_wait import ask_nodes
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.run.final_wait import wait_until_in_sync
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.target import Access
-from splitbrain.harness.target_loading import target_class
-from splitbrain.harness.user_code import asked
-from tests.harness.lagging_store import NODES, Plain, Store, run
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.core.util.user_code import call_hook
+from tests.harness.lagging_database import NODES, PlainTarget, LaggingDatabase, run_set_workload
 
 ACCESSES = [Access(node, None, {}, 1.0) for node in NODES]
 
 
-def test_a_blocking_in_sync_is_asked_until_the_node_has_caught_up():
+def test_blocking_in_sync_is_polled_until_node_catches_up():
     answers = {"n1": [None, None], "n2": [None, None], "n3": ["12 entries behind", None]}
 
-    class Blocking(Plain):
+    class Blocking(PlainTarget):
         def in_sync(self, access):
             return answers[access.node.name].pop(0)
 
-    waited = asyncio.run(ask_nodes(Blocking({}), ACCESSES, 3.0, print))
+    waited = asyncio.run(wait_until_in_sync(Blocking({}), ACCESSES, 3.0, print))
     assert (waited.ended, waited.behind) == ("in-sync", {"n3": "12 entries behind"})
 
 
 @pytest.mark.parametrize(("answer", "says"), [(lambda: len(5), "in_sync failed.*TypeError"), (lambda: True, "in_sync returned True")])
-def test_a_bug_in_in_sync_is_not_a_replica_that_is_behind(answer, says):
-    class Wrong(Plain):
+def test_bug_in_in_sync_is_not_reported_as_lag(answer, says):
+    class Wrong(PlainTarget):
         async def in_sync(self, access):
             return answer()
 
     with pytest.raises(UsageError, match=says):
-        asyncio.run(ask_nodes(Wrong({}), ACCESSES, 0.5, print))
+        asyncio.run(wait_until_in_sync(Wrong({}), ACCESSES, 0.5, print))
 
 
-def test_after_a_bug_in_in_sync_the_final_reads_wait_in_another_way(tmp_path):
-    class Wrong(Plain):
+def test_bug_in_in_sync_falls_back_to_repeated_reads(tmp_path):
+    class Wrong(PlainTarget):
         def in_sync(self, access):
             return None + 1
 
-    _, wait, _, _ = run(tmp_path, Wrong, Store(0.3), final_wait=3.0)
+    _, wait, _, _ = run_set_workload(tmp_path, Wrong, LaggingDatabase(0.3), final_wait=3.0)
     assert wait["how"] == "reads"
     (failed,) = [event for event in read_events(tmp_path / "events.jsonl") if event["event"] == "hook-failed"]
     assert "in_sync failed" in failed["says"] and "TypeError" in failed["says"]
@@ -53,7 +53,7 @@ def test_a_hook_that_never_returns_does_not_keep_the_run_from_ending():
 
     async def give_up():
         with pytest.raises(TimeoutError):
-            await asyncio.wait_for(asked(lambda: returned.append(release.wait(10))), 0.05)
+            await asyncio.wait_for(call_hook(lambda: returned.append(release.wait(10))), 0.05)
 
     asyncio.run(give_up())
     assert not returned
@@ -61,8 +61,8 @@ def test_a_hook_that_never_returns_does_not_keep_the_run_from_ending():
 
 
 @pytest.mark.parametrize("hook", ["service", "client", "serves", "recipe"])
-def test_a_plain_hook_that_is_written_async_is_refused_when_the_file_is_loaded(tmp_path, hook):
+def test_async_override_of_sync_hook_is_rejected_at_load(tmp_path, hook):
     text = f"import splitbrain as sb\nclass Mine(sb.Target):\n    name = 'mine'\n    async def {hook}(self, *rest): ...\n"
     (tmp_path / "mine.py").write_text(text)
     with pytest.raises(UsageError, match=f"Mine.{hook} is async"):
-        target_class(str(tmp_path / "mine.py"))
+        load_target_class(str(tmp_path / "mine.py"))

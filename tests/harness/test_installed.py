@@ -7,7 +7,7 @@ import zipfile
 
 import pytest
 
-from tests.harness.wheel import TOP, wheel
+from tests.harness.wheel import TOP, build_wheel
 
 FORMER = TOP / "tests" / "former"
 # Run with -S, so that the checkout's editable installation is hidden and only the environment's other packages are added.
@@ -22,18 +22,18 @@ sys.path.append({others!r})
 def installed(tmp_path_factory):
     """Return a folder with the wheel unpacked, as pip would install it."""
     folder = tmp_path_factory.mktemp("installed")
-    with zipfile.ZipFile(wheel()) as packed:
+    with zipfile.ZipFile(build_wheel()) as packed:
         packed.extractall(folder / "site")
     return folder / "site"
 
 
-def run(installed, folder, program):
+def run_program(installed, folder, program):
     start = START.format(installed=str(installed), others=sysconfig.get_path("purelib"))
     command = [sys.executable, "-S", "-c", f"{start}\nsys.path.insert(0, '')\n{program}"]
     return subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=60)
 
 
-def test_one_name_lands_in_site_packages(installed):
+def test_wheel_installs_one_top_level_package(installed):
     assert sorted(path.name.partition("-")[0] for path in installed.iterdir()) == [
         "splitbrain",
         "splitbrain",
@@ -42,7 +42,7 @@ def test_one_name_lands_in_site_packages(installed):
     assert (installed / "splitbrain" / "py.typed").is_file()  # users' type checkers read our annotations
 
 
-def test_the_wheel_has_what_the_checkout_has_and_nothing_else(installed):
+def test_wheel_contains_only_tracked_files(installed):
     tracked = subprocess.run(["git", "ls-files"], cwd=TOP, capture_output=True, text=True).stdout.split()
     packed = {str(path.relative_to(installed / "splitbrain")) for path in (installed / "splitbrain").rglob("*") if path.is_file()}
     assert tracked and not packed - {name.removeprefix("splitbrain/") for name in tracked}
@@ -66,7 +66,7 @@ try:
 except ModuleNotFoundError:
     sys.exit(guarded(["check", "h.jsonl"]))
 """
-    done = run(installed, tmp_path, program)
+    done = run_program(installed, tmp_path, program)
     assert (done.returncode, done.stderr) == (0, "")
     assert done.stdout.startswith("VALID")
 
@@ -77,7 +77,7 @@ def test_a_format_from_a_file_reads_a_log(installed, tmp_path):
 from splitbrain.__main__ import guarded
 sys.exit(guarded(["check", {str(extend / "client.log")!r}, "--format", {str(extend / "client_log.py")!r}]))
 """
-    done = run(installed, tmp_path, program)
+    done = run_program(installed, tmp_path, program)
     assert (done.returncode, done.stderr) == (1, "")
     assert "process 2 read 5" in done.stdout
 
@@ -86,10 +86,10 @@ sys.exit(guarded(["check", {str(extend / "client.log")!r}, "--format", {str(exte
 def test_programs_written_for_former_versions_run(installed, tmp_path, name):
     program = (FORMER / f"{name}.txt").read_text()
     same = """
-import splitbrain.harness.workload, harness.workload
-import splitbrain.nemeses.schedule.lines
+import splitbrain.harness.core.protocols.workload, harness.workload
+import splitbrain.nemeses.schedule.schedule_file
 assert splitbrain.nemeses.schedule.__spec__.name == "splitbrain.nemeses.schedule"
-assert harness.workload is splitbrain.harness.workload and splitbrain.harness.workload.__spec__.name == "splitbrain.harness.workload"
+assert harness.workload is splitbrain.harness.core.protocols.workload and splitbrain.harness.core.protocols.workload.__spec__.name == "splitbrain.harness.core.protocols.workload"
 """
-    done = run(installed, tmp_path, program + same)
+    done = run_program(installed, tmp_path, program + same)
     assert (done.returncode, done.stderr) == (0, "")

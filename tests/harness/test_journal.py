@@ -9,19 +9,19 @@ import textwrap
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError, SplitbrainError
+from splitbrain.harness.core.errors import HistoryError, SplitbrainError
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import INFO, INVOKE, OK, Op
+from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.store.journal import Journal
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-CHILD = """
+KILLED_RUN_SCRIPT = """
 import asyncio, sys, time
 from pathlib import Path
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.op import OK, Op
+from splitbrain.harness.core.op import OK, Op
 
 class Worker:
     blocking, read_only, node = False, frozenset(), "n1"
@@ -46,7 +46,7 @@ asyncio.run(interpreter.run(lambda: {"f": "write", "value": "x" * 300}, 60))
 
 def test_kill_9_in_the_middle_of_a_run_loses_nothing_that_was_recorded(tmp_path):
     path = tmp_path / "history.jsonl"
-    child = subprocess.Popen([sys.executable, "-P", "-c", textwrap.dedent(CHILD), str(path)], stdout=subprocess.PIPE, text=True)
+    child = subprocess.Popen([sys.executable, "-P", "-c", textwrap.dedent(KILLED_RUN_SCRIPT), str(path)], stdout=subprocess.PIPE, text=True)
     printed = [child.stdout.readline() for _ in range(600)]
     child.send_signal(signal.SIGKILL)
     rest = child.stdout.read().splitlines()
@@ -68,7 +68,7 @@ def op(value=1, type_=INVOKE, process=0):
     return Op(-1, 5, process, type_, "write", value, None, "n1")
 
 
-def journal_of(path, *ops):
+def write_journal(path, *ops):
     journal = Journal(path, {"splitbrain": 1, "workload": "register"})
     for each in ops:
         journal.record(each)
@@ -76,16 +76,16 @@ def journal_of(path, *ops):
 
 
 def test_lines_have_the_documented_fields_in_order(tmp_path):
-    journal_of(tmp_path / "h", op({"key": "k", "value": None}))
+    write_journal(tmp_path / "h", op({"key": "k", "value": None}))
     header, line = (tmp_path / "h").read_text().splitlines()
     assert json.loads(header) == {"splitbrain": 1, "workload": "register"}
     start = '{"index":0,"time":5,"process":0,"type":"invoke","f":"write",'
     assert line == start + '"value":{"key":"k","value":null},"error":null,"node":"n1","ext":null}'
 
 
-def test_every_torn_tail_costs_one_line_and_says_so(tmp_path):
+def test_truncated_last_line_is_dropped_with_note(tmp_path):
     path = tmp_path / "history.jsonl"
-    journal_of(path, op(), op(type_=OK), op("ä\n\u2028"), op("ä\n\u2028", type_=INFO))
+    write_journal(path, op(), op(type_=OK), op("ä\n\u2028"), op("ä\n\u2028", type_=INFO))
     whole = path.read_bytes()
     second_to_last = whole.rstrip(b"\n").rfind(b"\n") + 1
     for end in range(second_to_last + 1, len(whole) - 1):
@@ -99,9 +99,9 @@ def test_every_torn_tail_costs_one_line_and_says_so(tmp_path):
         assert len(history) == (3 if end == second_to_last else 4) and history.notes == []
 
 
-def test_a_line_torn_in_the_middle_is_refused(tmp_path):
+def test_truncated_middle_line_is_rejected(tmp_path):
     path = tmp_path / "history.jsonl"
-    journal_of(path, op(), op(type_=OK), op(2), op(2, type_=OK))
+    write_journal(path, op(), op(type_=OK), op(2), op(2, type_=OK))
     lines = path.read_bytes().split(b"\n")
     path.write_bytes(b"\n".join([*lines[:2], lines[2][:40], *lines[3:]]))
     with pytest.raises(HistoryError, match="line 3: not an operation"):
@@ -109,32 +109,32 @@ def test_a_line_torn_in_the_middle_is_refused(tmp_path):
 
 
 def test_a_header_alone_is_an_empty_history(tmp_path):
-    journal_of(tmp_path / "history.jsonl")
+    write_journal(tmp_path / "history.jsonl")
     history = read_history(tmp_path)
     assert len(history) == 0 and history.header["workload"] == "register"
 
 
-def test_only_a_torn_line_after_the_header(tmp_path):
+def test_truncated_only_op_gives_empty_history(tmp_path):
     path = tmp_path / "history.jsonl"
-    journal_of(path, op())
+    write_journal(path, op())
     path.write_bytes(path.read_bytes()[:-20])
     history = read_history(path)
     assert len(history) == 0 and history.notes == ["the last line (2) is incomplete and was dropped"]
 
 
-def test_a_torn_header_is_said(tmp_path):
+def test_truncated_header_is_rejected(tmp_path):
     path = tmp_path / "history.jsonl"
     path.write_bytes(b'{"splitbrain":1,"wor')
     with pytest.raises(HistoryError, match="line 1: not a header"):
         read_history(path)
 
 
-FULL = """
+FULL_DISK_SCRIPT = """
 import resource, signal, sys
 from pathlib import Path
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.op import Op
 
 signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
 resource.setrlimit(resource.RLIMIT_FSIZE, (4096, resource.RLIM_INFINITY))  # the disk is full after 4096 bytes
@@ -156,14 +156,14 @@ except SplitbrainError as error:
 
 def test_a_full_disk_leaves_whole_lines(tmp_path):
     path = tmp_path / "history.jsonl"
-    done = subprocess.run([sys.executable, "-P", "-c", FULL, str(path)], capture_output=True, text=True, check=True)
+    done = subprocess.run([sys.executable, "-P", "-c", FULL_DISK_SCRIPT, str(path)], capture_output=True, text=True, check=True)
     count, says = done.stdout.split(" ", 1)
     assert "cannot be written: File too large" in says and "splitbrain check" in says and says.rstrip().endswith("again")
     history = read_history(path)
     assert len(history) == int(count) > 10 and history.notes == []
 
 
-def test_the_store_cannot_be_written(tmp_path):
+def test_missing_folder_raises_clear_error(tmp_path):
     with pytest.raises(SplitbrainError, match="cannot be written"):
         Journal(tmp_path / "no" / "such" / "history.jsonl")
 
@@ -171,5 +171,5 @@ def test_the_store_cannot_be_written(tmp_path):
 def test_no_file_is_left_open(tmp_path):
     before = len(os.listdir("/proc/self/fd"))
     for _ in range(20):
-        journal_of(tmp_path / "h", op())
+        write_journal(tmp_path / "h", op())
     assert len(os.listdir("/proc/self/fd")) <= before

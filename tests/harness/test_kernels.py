@@ -8,7 +8,7 @@ import numpy as np
 from splitbrain.harness.compiled.kernels import Kernel
 
 
-def test_threads_that_need_a_kernel_at_once_wait_for_one_of_them(monkeypatch):
+def test_concurrent_first_calls_load_kernel_once(monkeypatch):
     loads, real = [], Kernel._load_or_compile
 
     def slowly(kernel, signature):
@@ -17,7 +17,7 @@ def test_threads_that_need_a_kernel_at_once_wait_for_one_of_them(monkeypatch):
         real(kernel, signature)
 
     monkeypatch.setattr(Kernel, "_load_or_compile", slowly)
-    from splitbrain.harness.history.scan import integer_at
+    from splitbrain.harness.history.arrays.scan import integer_at
 
     kernel = Kernel(integer_at.function, integer_at.options) if isinstance(integer_at, Kernel) else integer_at
     with ThreadPoolExecutor(8) as threads:

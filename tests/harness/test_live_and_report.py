@@ -6,30 +6,30 @@ import json
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import Case, run_context
-from splitbrain.harness.op import Op
-from splitbrain.harness.report.text import markdown, run_text, verdict_text
+from splitbrain.harness.check.case import Case, build_run_context
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.report.text import format_markdown_report, format_run_verdict, format_verdict
 from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.core.verdict import Anomaly
 
 pytestmark = pytest.mark.cluster
 
 S = 1_000_000_000
 
 
-def case_of(folder):
+def read_case_of(folder):
     """Return the case of a run folder that has only a history and events."""
     events = read_events(folder / "events.jsonl")
-    return Case(str(folder), read_history(folder / "history.jsonl"), [], run_context(False, events, [], [], ""))
+    return Case(str(folder), read_history(folder / "history.jsonl"), [], build_run_context(False, events, [], [], ""))
 
 
-def drawn(view):
+def render_text(view):
     console = Console(file=io.StringIO(), width=140, force_terminal=False)
     console.print(view.render())
     return console.file.getvalue()
@@ -43,10 +43,10 @@ def test_the_live_view_names_the_nodes_that_answer_and_those_that_are_silent():
     ):
         view.on_op(Op(2 * index, second * S, index, "invoke", "read", None, node=node))
         view.on_op(Op(2 * index + 1, second * S, index, type_, "read", 3, node=node))
-    assert "answering: n1   silent: n2 (4 s), shop_db_3 (3 s)" in drawn(view)
+    assert "answering: n1   silent: n2 (4 s), shop_db_3 (3 s)" in render_text(view)
 
 
-def test_nothing_that_a_service_says_commands_the_terminal(capsys):
+def test_service_output_cannot_inject_terminal_escapes(capsys):
     evil = "it said last: \x1b[31m\x1b]0;title\x07"
     view = LiveView(Plan(target="my[/db]\x1b[31m.py"), text_only=True)
     view.on_op(Op(60, S, 1, "invoke", "[/f]\x1b[31m", 4))
@@ -55,12 +55,12 @@ def test_nothing_that_a_service_says_commands_the_terminal(capsys):
     view.on_event({"time": 1, "event": "unexpected-exit", "node": "n1", "says": evil})
     view.on_op(Op(62, 2 * S, "nemesis:1", "invoke", "clock", {}))
     view.on_op(Op(63, 2 * S, "nemesis:1", "fail", "clock", {}, evil))
-    assert "\x1b" not in capsys.readouterr().out and "\x1b" not in drawn(view) and "\\x1b[31m" in drawn(view)
+    assert "\x1b" not in capsys.readouterr().out and "\x1b" not in render_text(view) and "\\x1b[31m" in render_text(view)
 
 
 def test_the_live_view_counts_what_was_recorded_and_shows_what_is_broken_now():
     view = LiveView(Plan(target="etcd", cluster="docker", workload="register", seed=5), text_only=False)
-    assert "no operation has completed yet" in drawn(view) and "etcd on docker, register, seed 5" in drawn(view)
+    assert "no operation has completed yet" in render_text(view) and "etcd on docker, register, seed 5" in render_text(view)
     view.on_event({"time": S, "event": "phase", "phase": "fault"})
     for i in range(10):
         view.on_op(Op(4 * i, S + i * S // 10, 0, "invoke", "read", None))
@@ -71,7 +71,7 @@ def test_the_live_view_counts_what_was_recorded_and_shows_what_is_broken_now():
     view.on_op(Op(61, 2 * S, "nemesis:0", "ok", "pause", {"nodes": ["n2"]}))
     view.on_op(Op(62, 2 * S, "nemesis:1", "invoke", "clock", {}))
     view.on_op(Op(63, 2 * S, "nemesis:1", "fail", "clock", {}, "no such clock"))
-    text = drawn(view)
+    text = render_text(view)
     assert "fault" in text and "median 7.0 ms" in text
     (bar,) = [line for line in text.splitlines() if "━" in line]
     assert "ops/s" not in bar  # it has a line of its own
@@ -80,10 +80,10 @@ def test_the_live_view_counts_what_was_recorded_and_shows_what_is_broken_now():
     assert "● pause of n2" in text and "pause ×1" in text and "clock was not injected: no such clock" in text
     view.on_op(Op(64, 3 * S, "nemesis:0", "invoke", "heal", {"of": 60}))
     view.on_op(Op(65, 3 * S, "nemesis:0", "ok", "heal", {"of": 60}))
-    assert "● pause" not in drawn(view) and "no fault is active" in drawn(view)
+    assert "● pause" not in render_text(view) and "no fault is active" in render_text(view)
 
 
-def test_where_there_is_no_terminal_each_phase_is_a_line(capsys):
+def test_without_terminal_each_phase_prints_one_line(capsys):
     view = LiveView(Plan(target="etcd"), text_only=True)
     view.on_event({"time": 3 * S, "event": "phase", "phase": "heal"})
     view.say("something")
@@ -91,7 +91,7 @@ def test_where_there_is_no_terminal_each_phase_is_a_line(capsys):
     assert capsys.readouterr().out == "    3.0 s  heal\nsomething\n"
 
 
-def results(**fields):
+def make_results(**fields):
     lost = Anomaly("lost-write", "element 7 was acknowledged (#3) and n2's final read (#9) misses it.", [3, 9], faults=["kill of n2"])
     stats = {"facts": {"ops": 4, "by_f": {"add": {"ok": 3, "fail": 0, "info": 1}}}}
     faults = {
@@ -110,8 +110,8 @@ def results(**fields):
     return Results(**{**base, "checkers": {"stats": stats}, "coverage": coverage, "seed": 3, **fields})
 
 
-def test_an_invalid_verdict_tells_the_story_and_what_it_covers():
-    text = verdict_text(results(not_=["linearizable"]), in_full=True)
+def test_invalid_verdict_shows_explanation_and_coverage():
+    text = format_verdict(make_results(not_=["linearizable"]), in_full=True)
     assert text.splitlines()[0] == "INVALID  store/x: an acknowledged write is missing (lost-write ×5)"
     assert text.count("\n    element 7 was acknowledged (#3) and n2's final read (#9) misses it.") == 3
     for words in (
@@ -130,17 +130,17 @@ def test_an_invalid_verdict_tells_the_story_and_what_it_covers():
 @pytest.mark.parametrize(
     ("valid", "head"), [(True, "VALID    store/x: no violation of linearizable was found"), ("unknown", "UNKNOWN  store/x: why")]
 )
-def test_the_other_verdicts(valid, head):
-    text = verdict_text(results(valid=valid, anomalies=[], counts={}, reason="why"))
+def test_headline_of_valid_and_unknown_verdicts(valid, head):
+    text = format_verdict(make_results(valid=valid, anomalies=[], counts={}, reason="why"))
     assert text.splitlines()[0].startswith(head)
 
 
-def test_damaged_files_are_listed_by_name_and_their_names_stay_text():
+def test_damaged_files_are_listed_with_escaped_names():
     names = [f"/data/{number:02}.log" for number in range(20)] + ["/data/odd\n# name"]
-    shown = results(coverage={"damaged": {"n2": names}})
-    text = " ".join(verdict_text(shown).split())
+    shown = make_results(coverage={"damaged": {"n2": names}})
+    text = " ".join(format_verdict(shown).split())
     assert " left damaged files stay damaged: n2: /data/00.log, " in text and " and 9 more" in text
-    page = markdown(Case("x", History([]), [], CheckContext()), shown)
+    page = format_markdown_report(Case("x", History([]), [], CheckContext()), shown)
     assert all(f"n2  {name}\n" in page for name in names[:20]) and "n2  /data/odd\\n# name\n" in page
 
 
@@ -159,16 +159,16 @@ def test_the_page_has_phases_faults_anomalies_and_events(tmp_path):
     events.insert(1, {"time": S, "event": "primary-changed", "primaries": ["n1"]})
     (tmp_path / "events.jsonl").write_text("".join(json.dumps(event) + "\n" for event in events))
     (tmp_path / "schedule.toml").write_text("")
-    page = markdown(case_of(tmp_path), results())
+    page = format_markdown_report(read_case_of(tmp_path), make_results())
     assert "| fault | 1.0 s | 2.0 s |" in page
     assert "| 0 | kill of n2 | 1.0 s | 5.0 s | True | True |  |" in page
     assert "| `not /a\\|b/*\\nat all` |" in page
     assert page.count("  lost-write") >= 5 and "primary-changed  primaries=['n1']" in page
-    assert f"splitbrain run {tmp_path}\n" in run_text(tmp_path, results())
+    assert f"splitbrain run {tmp_path}\n" in format_run_verdict(tmp_path, make_results())
 
 
 @pytest.mark.parametrize(("expected", "said"), [("linearizable", True), ("causal", False)])
-def test_an_old_answer_is_found_only_where_it_is_a_violation(expected, said, capsys):
+def test_live_view_reports_stale_read_only_if_model_forbids_it(expected, said, capsys):
     view = LiveView(Plan(target="etcd"), text_only=True, expected=expected)
     for time, process, type_, f, value in (
         (1, 0, "invoke", "write", 1), (2, 0, "ok", "write", 1), (3, 0, "invoke", "write", 2), (4, 0, "ok", "write", 2),

@@ -5,15 +5,15 @@ import sys
 
 import pytest
 
-from splitbrain.harness.clusters.local.bubble import why_forbidden
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 SCRIPT = """
 import asyncio, pathlib, sys
 from splitbrain.harness.clusters.local.cluster import LocalCluster
-from splitbrain.harness.cluster import ClusterSpec
-from splitbrain.harness.target import Node, Recipe, Service, Target
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 
 class Sleeper(Target):
     name, ports = "sleeper", {"client": 7099}
@@ -47,8 +47,8 @@ sys.exit(LocalCluster.enclose(lambda: asyncio.run(overlap(pathlib.Path(sys.argv[
 """
 
 
-@pytest.mark.skipif(bool(why_forbidden()), reason=f"no namespaces: {why_forbidden()}")
-def test_overlapping_starts_and_kills_are_told_apart(tmp_path):
+@pytest.mark.skipif(bool(sandbox_unavailable_reason()), reason=f"no namespaces: {sandbox_unavailable_reason()}")
+def test_overlapping_starts_and_kills_cause_no_unexpected_exit(tmp_path):
     done = subprocess.run([sys.executable, "-P", "-c", SCRIPT, tmp_path], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stderr
     assert done.stdout.strip().endswith("comes back: True\nunexpected: 0"), done.stdout

@@ -6,27 +6,27 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.experiments.matrix import rows_of
-from splitbrain.harness.experiments.matrix_figures import Figure, keep, stored
-from splitbrain.harness.registry import find
+from splitbrain.harness.experiments.matrix import read_matrix_rows
+from splitbrain.harness.experiments.matrix_results import Measurement, keep, read_measurements
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.events import read_events
-from tests.harness.runs import begin, gone, phases, processes_of
+from tests.harness.runs import start_command, wait_until_false, read_phases, find_marked_pids
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 def in_fault_phase(store):
-    return [path for path in Path(store).glob("*-quorum_store-*") if "fault" in phases(path)]
+    return [path for path in Path(store).glob("*-quorum_store-*") if "fault" in read_phases(path)]
 
 
 @pytest.mark.slow
 def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
     """Without forwarding, the runs would continue for half a minute with nobody to record their results."""
-    (row,) = rows_of(find("targets", "quorum_store").matrix, "tunable quorums")
-    kept = Figure(row.pattern, "off", 1, "local", 1, True, False, mark=row.fingerprint("off"))
+    (row,) = read_matrix_rows(find("targets", "quorum_store").matrix, "tunable quorums")
+    kept = Measurement(row.pattern, "off", 1, "local", 1, True, False, mark=row.fingerprint("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", kept)
-    matrix = begin("matrix", "quorum_store", "--pattern", row.pattern, "--sides", "off,on", "--seeds", 3, "--jobs", 2, "--store", tmp_path)
-    assert gone(lambda: len(in_fault_phase(tmp_path)) < 2, 60)
+    matrix = start_command("matrix", "quorum_store", "--pattern", row.pattern, "--sides", "off,on", "--seeds", 3, "--jobs", 2, "--store", tmp_path)
+    assert wait_until_false(lambda: len(in_fault_phase(tmp_path)) < 2, 60)
     for _ in range(2):  # as `timeout` does: the command, and then its group
         os.kill(matrix.pid, signal.SIGTERM)
     out, err = matrix.communicate(timeout=60)
@@ -35,7 +35,7 @@ def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
     runs = in_fault_phase(tmp_path)
     assert len(runs) == 2
     for folder in runs:
-        assert phases(folder)[-5:] == ["heal", "settle", "final", "down", "end"]
+        assert read_phases(folder)[-5:] == ["heal", "settle", "final", "down", "end"]
         assert [event["signal"] for event in read_events(folder / "events.jsonl") if event["event"] == "interrupted"] == [signal.SIGTERM]
-        assert processes_of(f"SPLITBRAIN_RUN={folder.name.rpartition('-')[2]}") == []
-    assert stored(tmp_path / "matrix-quorum_store.jsonl", [row]) == [kept]
+        assert find_marked_pids(f"SPLITBRAIN_RUN={folder.name.rpartition('-')[2]}") == []
+    assert read_measurements(tmp_path / "matrix-quorum_store.jsonl", [row]) == [kept]

@@ -8,18 +8,18 @@ import msgspec
 import pytest
 from docker.errors import APIError
 
-from splitbrain.harness.by_hand.look import Found, Looked, Row, _survey, _tell, only_one
-from splitbrain.harness.cli.look_command import command, risky
-from splitbrain.harness.clusters.docker.facts import _in_files, listening
-from splitbrain.harness.clusters.recognised import adopt, carried, instances_of, no_instance, systems
-from splitbrain.harness.errors import Definite, SetupError, UsageError
-from splitbrain.harness.registry import find
-from splitbrain.harness.setup import check_fit, fits, make_target, served
+from splitbrain.harness.cli.diagnostics.look import SystemReport, ProjectReport, NodeRow, _inspect_system, _apply_survey, select_only_system
+from splitbrain.harness.cli.commands.look_command import format_run_command, format_risky_command
+from splitbrain.harness.clusters.docker.facts import _read_file_variables, parse_listening_ports
+from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances, describe_undetected, detect_systems
+from splitbrain.harness.core.errors import Definite, SetupError, UsageError
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.resolve import check_fit, supports_workload, make_target, list_supported_workloads
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.systems.draft import write
-from splitbrain.harness.systems.facts import Container, Instance, Survey
-from splitbrain.harness.target import Node
-from splitbrain.harness.target_loading import target_options
+from splitbrain.harness.cli.diagnostics.draft import write_draft
+from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.redis import Redis
 
 SECRET = "s3cret of the stall"
@@ -42,8 +42,8 @@ STALL = {
 }
 
 
-def test_a_project_is_taken_apart_by_what_runs():
-    (found,) = systems(STALL)
+def test_systems_are_detected_from_running_processes():
+    (found,) = detect_systems(STALL)
     assert found.target == "redis" and found.title == "Redis"
     assert {name: (each.role, each.serves, each.ports) for name, each in found.instances.items()} == {
         "n2": ("", True, {"client": 6379}),
@@ -62,24 +62,24 @@ def test_a_project_is_taken_apart_by_what_runs():
         ("etcd", {}, 2379, {}),
     ],
 )
-def test_an_etcd_is_known_by_its_flags_or_variables(process, env, port, options):
-    (found,) = systems({"n1": container("store", process, **env)})
+def test_etcd_is_detected_from_flags_or_variables(process, env, port, options):
+    (found,) = detect_systems({"n1": container("store", process, **env)})
     expected = {"user": "root", "password": SECRET} if options == "root" else options
     assert found.target == "etcd" and found.instances["n1"].ports == {"client": port} and found.instances["n1"].options == expected
 
 
-def test_the_store_of_a_patroni_is_a_part_of_its_cluster_and_no_system_of_its_own():
+def test_patronis_etcd_is_a_helper_and_not_a_separate_system():
     server = container("pg", "python3 /usr/bin/patroni p.yml", "postgres -D /data", PATRONI_SUPERUSER_PASSWORD=SECRET)
     store = container("store", "etcd --listen-client-urls=http://0.0.0.0:2379")
-    (found,) = systems({"n1": store, "n2": server})
+    (found,) = detect_systems({"n1": store, "n2": server})
     assert found.target == "postgres" and found.title == "PostgreSQL" and found.instances["n2"].options["password"] == SECRET
     assert (found.instances["n1"].role, found.instances["n1"].serves) == ("etcd, for failovers", False)
-    assert [each.target for each in systems({"n1": store, "n2": container("pg", "postgres -D /data")})] == ["etcd", "postgres"]
+    assert [each.target for each in detect_systems({"n1": store, "n2": container("pg", "postgres -D /data")})] == ["etcd", "postgres"]
 
 
-def test_an_images_name_and_sentinels_alone_are_no_system():
+def test_image_name_or_sentinels_alone_are_not_a_system():
     named = msgspec.structs.replace(container("redis", "busybox httpd -p 6379", ports=(6379,)), image="redis:7")
-    assert systems({"n1": named, "n2": STALL["n4"]}) == []
+    assert detect_systems({"n1": named, "n2": STALL["n4"]}) == []
 
 
 @pytest.mark.parametrize(
@@ -94,44 +94,44 @@ def test_an_images_name_and_sentinels_alone_are_no_system():
         (container("a", "redis-server *:1", REDIS_ARGS="--requirepass it's"), "Redis", 1, "it's"),
     ],
 )
-def test_port_and_password_are_found_where_people_write_them(seen, system, port, password):
+def test_port_and_password_are_found_in_their_usual_places(seen, system, port, password):
     found = Redis.recognise(seen)
     assert (found.system, found.ports["client"], found.options["password"]) == (system, port, password)
 
 
-def test_credentials_reach_the_target_and_stay_out_of_its_nodes():
+def test_credentials_reach_the_target_but_are_not_stored_on_nodes():
     target = make_target(Plan(target="redis"))
-    instances = instances_of(target, STALL)
-    adopt(target, instances)
+    instances = detect_instances(target, STALL)
+    adopt_instance_options(target, instances)
     assert target.opt["password"] == SECRET
     seen = msgspec.structs.replace(STALL["n2"], networks={"back": "10.0.0.2", "front": "10.1.0.2"})
-    node = Node("n2", 1, instance=carried(instances["n2"], seen))
+    node = Node("n2", 1, instance=instance_for_node(instances["n2"], seen))
     assert SECRET not in repr(node) and node.instance.addresses == ("10.0.0.2", "10.1.0.2")
-    given = Redis({**target_options(Redis, {}), "password": "given"})
-    adopt(given, instances)
+    given = Redis({**read_target_options(Redis, {}), "password": "given"})
+    adopt_instance_options(given, instances)
     assert given.opt["password"] == "given"
     with pytest.raises(UsageError, match="would be stored") as refused:
         make_target(Plan(target="redis", target_options={"password": SECRET}))
     assert SECRET not in str(refused.value)
 
 
-def test_a_proxy_is_named_as_one():
+def test_proxy_is_described_as_a_proxy():
     seen = container("front", "haproxy -f /h.cfg", ports=(5000,))
-    assert no_instance(seen) == "is a proxy, haproxy, listening on 5000: a run's clients go past it"
-    assert no_instance(container("web", "nginx -g x", ports=(80,))) == "runs nginx, listening on 80"
+    assert describe_undetected(seen) == "is a proxy, haproxy, listening on 5000: a run's clients go past it"
+    assert describe_undetected(container("web", "nginx -g x", ports=(80,))) == "runs nginx, listening on 80"
 
 
-def test_a_recognised_node_can_be_a_key():
-    node = Node("n2", 1, instance=carried(instances_of(Redis, STALL)["n2"], STALL["n2"]))
+def test_detected_node_is_hashable():
+    node = Node("n2", 1, instance=instance_for_node(detect_instances(Redis, STALL)["n2"], STALL["n2"]))
     assert node.instance.ports and {node: 1}[node] == 1
 
 
-def test_an_option_that_the_target_does_not_declare_is_named():
+def test_undeclared_option_is_named_in_the_error():
     with pytest.raises(UsageError, match="'token', which it does not have"):
-        adopt(make_target(Plan(target="redis")), {"n1": Instance("Redis", options={"token": "x"})})
+        adopt_instance_options(make_target(Plan(target="redis")), {"n1": Instance("Redis", options={"token": "x"})})
 
 
-async def test_a_survey_that_gets_no_answer_is_no_bug(monkeypatch):
+async def test_failed_preflight_check_is_reported_and_not_raised(monkeypatch):
     async def survey(self, site):
         raise Definite("55P03 a table is locked")
 
@@ -142,74 +142,74 @@ async def test_a_survey_that_gets_no_answer_is_no_bug(monkeypatch):
         return None
 
     monkeypatch.setattr(Redis, "survey", survey)
-    (system,) = systems(STALL)
+    (system,) = detect_systems(STALL)
     there = SimpleNamespace(nodes=[Node(name, 0, label=each.name) for name, each in STALL.items()], site=site)
-    found = await _survey(there, system, {})
+    found = await _inspect_system(there, system, {})
     assert "55P03 a table is locked" in found.wrong and found.way_out
     monkeypatch.setattr(Redis, "survey", silent)
-    assert (await _survey(there, system, {})).wrong.endswith("ConnectionResetError")
+    assert (await _inspect_system(there, system, {})).wrong.endswith("ConnectionResetError")
 
 
 def found(**more):
-    return Found("redis", "Redis", [Row("n1", "redis", "primary")], workload="set", **more)
+    return SystemReport("redis", "Redis", [NodeRow("n1", "redis", "primary")], workload="set", **more)
 
 
-def test_the_command_that_is_shown_says_all_that_a_run_without_a_target_would_choose():
+def test_suggested_command_spells_out_all_automatic_choices():
     one = found()
-    _tell(one, Survey(roles={"n1": "replica"}, failover_s=7.0, holds="7 keys", losing={"kill": "why"}, schedule="abandoned-primary"))
+    _apply_survey(one, Survey(roles={"n1": "replica"}, failover_s=7.0, holds="7 keys", losing={"kill": "why"}, schedule="abandoned-primary"))
     assert one.nodes[0].role == "replica" and set(one.losing) >= {"kill", "bit_flip"}
     plan = Plan(target="", compose="my shop", time_limit=60, target_options={"password": "env:PW"})
     shows = "--workload set --schedule abandoned-primary -o password=env:PW -o T=7 --time-limit 60"
-    assert command(plan, one) == f"splitbrain run redis --compose 'my shop' {shows}"
+    assert format_run_command(plan, one) == f"splitbrain run redis --compose 'my shop' {shows}"
     assert plan.target == "" and plan.target_options == {"password": "env:PW"}
     drawn = found(faults=["partition", "pause"])
-    assert "--nemesis partition,pause " in command(plan, drawn)
-    assert risky(plan, one, ["kill"]) == f"splitbrain run redis --compose 'my shop' {shows}".replace(
+    assert "--nemesis partition,pause " in format_run_command(plan, drawn)
+    assert format_risky_command(plan, one, ["kill"]) == f"splitbrain run redis --compose 'my shop' {shows}".replace(
         "--schedule abandoned-primary", "--nemesis kill"
     )
 
 
-def test_a_lock_that_expires_is_offered_as_no_mutex():
+def test_expiring_lock_is_not_offered_as_a_mutex():
     redis, postgres = (find("targets", name)({}).client_class() for name in ("redis", "postgres"))
-    assert fits(redis, "lock") and not fits(redis, "mutex") and fits(postgres, "mutex")
-    assert "lock" in served(redis) and "fenced-mutex" not in served(redis)
+    assert supports_workload(redis, "lock") and not supports_workload(redis, "mutex") and supports_workload(postgres, "mutex")
+    assert "lock" in list_supported_workloads(redis) and "fenced-mutex" not in list_supported_workloads(redis)
     both = find("targets", "zookeeper")({}).client_class()  # locks that expire, and others that do not
-    assert {"lock", "mutex", "fenced-mutex"} <= set(served(both))
+    assert {"lock", "mutex", "fenced-mutex"} <= set(list_supported_workloads(both))
 
 
-def test_a_command_has_no_secret_and_no_option_of_another_system():
+def test_suggested_command_has_no_secrets_or_foreign_options():
     given = {"password": SECRET, "sentinel_password": "env:PW", "database": "stock"}
-    shown = command(Plan(target="", compose="shop", target_options=given), found())
+    shown = format_run_command(Plan(target="", compose="shop", target_options=given), found())
     assert "-o password=env:NAME -o sentinel_password=env:PW " in shown and SECRET not in shown and "stock" not in shown
 
 
-def test_a_mix_of_all_faults_spares_data_and_what_is_named_does_not():
+def test_default_fault_mix_spares_data_unless_faults_are_named():
     holds = found(holds="7 keys", losing={"kill": "why"}, faults=["partition", "pause"])
-    assert "--nemesis partition,pause " in command(Plan(target="", compose="shop", nemesis=["default"]), holds)
-    assert "--nemesis kill,partition,pause " in command(Plan(target="", compose="shop", nemesis=["all", "kill"]), holds)
-    assert "--nemesis default " in command(Plan(target="", compose="shop", nemesis=["default"]), found(faults=["partition"]))
+    assert "--nemesis partition,pause " in format_run_command(Plan(target="", compose="shop", nemesis=["default"]), holds)
+    assert "--nemesis kill,partition,pause " in format_run_command(Plan(target="", compose="shop", nemesis=["all", "kill"]), holds)
+    assert "--nemesis default " in format_run_command(Plan(target="", compose="shop", nemesis=["default"]), found(faults=["partition"]))
 
 
 @pytest.mark.parametrize(
     ("looked", "seen", "way_out"),
     [
-        (Looked([], {"web": "runs nginx"}), r"web \(runs nginx\)", "docs/write-a-target.md"),
-        (Looked([found(), found()], {}), "Redis and Redis", "test one: a; or b"),
-        (Looked([found(wrong="it is broken already", way_out="mend it")], {}), "broken already", "mend it"),
+        (ProjectReport([], {"web": "runs nginx"}), r"web \(runs nginx\)", "docs/write-a-target.md"),
+        (ProjectReport([found(), found()], {}), "Redis and Redis", "test one: a; or b"),
+        (ProjectReport([found(wrong="it is broken already", way_out="mend it")], {}), "broken already", "mend it"),
     ],
 )
-def test_without_one_whole_system_nothing_begins(looked, seen, way_out):
+def test_run_is_refused_without_exactly_one_complete_system(looked, seen, way_out):
     with pytest.raises(SetupError, match=seen) as refused:
-        only_one(looked, ["a", "b"])
+        select_only_system(looked, ["a", "b"])
     assert way_out in refused.value.way_out
 
 
-def test_listening_ports_are_those_that_others_reach():
+def test_listening_ports_exclude_loopback():
     rows = ["0100007F:1F90 00000000:0000 0A", "00000000:18EB 00000000:0000 0A", "020014AC:18EB 030014AC:A0F2 01"]
-    assert listening("\n".join(f"   {i}: {row} rest" for i, row in enumerate(rows))) == (6379,)
+    assert parse_listening_ports("\n".join(f"   {i}: {row} rest" for i, row in enumerate(rows))) == (6379,)
 
 
-def test_a_secret_is_found_in_the_file_that_the_image_reads_it_from():
+def test_secret_is_read_from_its_file_variable():
     files = {"/run/secrets/db": b"s3cret \n", "/etc/ssl/all.pem": b"x" * 5000}
 
     def get_archive(container, path):
@@ -230,25 +230,25 @@ def test_a_secret_is_found_in_the_file_that_the_image_reads_it_from():
         "A": "1",
     }
     engine = SimpleNamespace(api=SimpleNamespace(get_archive=get_archive))
-    assert _in_files(engine, "id", env) == {"DB_PASSWORD": "s3cret"}
+    assert _read_file_variables(engine, "id", env) == {"DB_PASSWORD": "s3cret"}
 
 
-def test_for_what_is_unknown_a_target_is_begun_that_loads(tmp_path):
+def test_drafted_target_for_an_unknown_system_loads(tmp_path):
     file = tmp_path / "mydb.py"
     seen = [container("web", "busybox httpd", ports=(80,)), *(container(f"db{i}", "/opt/my-dbd -x", ports=(5000, 5001)) for i in (1, 2))]
-    write(file, seen)
+    write_draft(file, seen)
     target = make_target(Plan(target=str(file)))
     assert (target.name, target.ports) == ("my_dbd", {"client": 5000})
     assert target.recognise(seen[1]).system == "my-dbd" and target.recognise(seen[0]) is None
     check_fit(target, find("workloads", "set"), {})
     with pytest.raises(UsageError, match="there already"):
-        write(file, seen)
+        write_draft(file, seen)
     with pytest.raises(UsageError, match="listens"):
-        write(tmp_path / "other.py", [container("job", "sleep 1")])
+        write_draft(tmp_path / "other.py", [container("job", "sleep 1")])
 
 
 @pytest.mark.parametrize("trouble", ["", "store has no leader", None])
-async def test_a_system_is_broken_if_what_it_needs_for_failovers_says_so(monkeypatch, trouble):
+async def test_system_is_broken_if_its_failover_helper_is(monkeypatch, trouble):
     async def whole(*_):
         return Survey()
 
@@ -259,6 +259,6 @@ async def test_a_system_is_broken_if_what_it_needs_for_failovers_says_so(monkeyp
 
     monkeypatch.setattr(find("targets", "postgres"), "survey", whole)
     monkeypatch.setattr(find("targets", "etcd"), "survey", of_store)
-    (system,) = systems({"n1": container("db", "postgres", "python3 patroni"), "n2": container("store", "etcd")})
-    found = await _survey(SimpleNamespace(nodes=[], site=whole), system, {})
+    (system,) = detect_systems({"n1": container("db", "postgres", "python3 patroni"), "n2": container("store", "etcd")})
+    found = await _inspect_system(SimpleNamespace(nodes=[], site=whole), system, {})
     assert found.wrong == (f"it is broken already: it needs etcd for failovers, and {trouble}" if trouble else "")

@@ -7,20 +7,20 @@ import sys
 
 import pytest
 
-from tests.harness.sshd import Lab, free_port, why_not
+from tests.harness.sshd import SshSandbox, find_free_port, check_openssh
 
 SECRET = "s3cret of the host"
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
-    pytest.mark.skipif(bool(why_not() or not shutil.which("redis-server")), reason=why_not() or "no redis-server here"),
+    pytest.mark.skipif(bool(check_openssh() or not shutil.which("redis-server")), reason=check_openssh() or "no redis-server here"),
 ]
 
 
 @pytest.fixture
 def host(tmp_path):
     """Start a host named `here` with a Redis that listens only on loopback. Yield (a function that runs `look`, the Redis port)."""
-    lab, port = Lab(tmp_path), free_port()
+    lab, port = SshSandbox(tmp_path), find_free_port()
     lab.key("id")
     sshd = lab.sshd()
     lab.write(f"Host here\n HostName 127.0.0.1\n Port {sshd}\n IdentityFile {tmp_path}/id", f"[127.0.0.1]:{sshd} {lab.public('host')}\n")
@@ -39,7 +39,7 @@ def host(tmp_path):
         lab.close()
 
 
-def test_a_system_on_a_host_is_recognised_and_asked(host):
+def test_system_on_host_is_detected_and_queried(host):
     look, port = host
     done = look("--json", "-o", "password=env:PW", PW=SECRET)
     (found,) = [each for each in json.loads(done.stdout)["systems"] if each["target"] == "redis"]

@@ -5,16 +5,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.by_hand import look
-from splitbrain.harness.cli import look_command
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.cli.diagnostics import look
+from splitbrain.harness.cli.commands import look_command
+from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.systems.facts import Container
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.target import Node
 
 TARGET = """
 import splitbrain as sb
-from splitbrain.harness.systems.facts import Instance, Survey
+from splitbrain.harness.core.protocols.containers import Instance, Survey
 
 class Ledger(sb.Target):
     name, workloads, ports = "ledger", ("set",), {{"client": 4100}}
@@ -43,8 +43,8 @@ def plan_for(tmp_path, monkeypatch):
             return None
 
         there = SimpleNamespace(seen=seen, nodes=nodes, left_out=(), site=site)
-        monkeypatch.setattr(look, "project", lambda attach: contextlib.nullcontext(there))
-        monkeypatch.setattr(look_command, "try_faults", lambda looked: None)
+        monkeypatch.setattr(look, "open_project", lambda attach: contextlib.nullcontext(there))
+        monkeypatch.setattr(look_command, "probe_possible_faults", lambda looked: None)
         file = tmp_path / f"{tmp_path.name}.py"
         file.write_text(TARGET.format(recognise=recognise, survey=survey))
         return Plan(target=str(file), compose="bank", nemesis=list(nemesis))
@@ -53,9 +53,9 @@ def plan_for(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("recognise", [RECOGNISE, ""], ids=["recognised", "by port"])
-def test_a_run_takes_the_failover_time_and_spares_the_data(plan_for, capsys, recognise):
+def test_run_uses_the_detected_failover_time_and_excludes_harmful_faults(plan_for, capsys, recognise):
     plan = plan_for(recognise=recognise, nemesis=["default"])
-    look_command.take_settings(plan)
+    look_command.apply_detected_settings(plan)
     assert plan.target_options == {"T": 9.0} and plan.nemesis == ["partition", "pause"]
     said = capsys.readouterr().err
     assert "fsync is off" in said and "warning: the disk is 95 % full" in said
@@ -64,19 +64,19 @@ def test_a_run_takes_the_failover_time_and_spares_the_data(plan_for, capsys, rec
 def test_a_named_fault_is_injected_with_a_warning(plan_for, capsys):
     plan = plan_for(SURVEY.removeprefix("async "), nemesis=["kill"])
     plan.target_options["T"] = 2.0
-    look_command.take_settings(plan)
+    look_command.apply_detected_settings(plan)
     assert plan.nemesis == ["kill"] and plan.target_options == {"T": 2.0}
     assert "warning: kill could cost existing data: fsync is off" in capsys.readouterr().err
 
 
 def test_no_run_begins_if_its_writes_would_destroy_data(plan_for):
     with pytest.raises(SetupError, match="old entries would be evicted"):
-        look_command.take_settings(plan_for('def survey(self, site): return Survey(unsafe="old entries would be evicted")'))
+        look_command.apply_detected_settings(plan_for('def survey(self, site): return Survey(unsafe="old entries would be evicted")'))
 
 
 @pytest.mark.parametrize(("body", "says"), [("return {}['x']", "in survey: KeyError"), ("pass", "returned NoneType")])
 def test_a_survey_that_fails_is_reported(plan_for, capsys, body, says):
-    look_command.take_settings(plan_for(f"async def survey(self, site): {body}", nemesis=["pause"]))
+    look_command.apply_detected_settings(plan_for(f"async def survey(self, site): {body}", nemesis=["pause"]))
     assert says in capsys.readouterr().err
 
 
@@ -88,7 +88,7 @@ def test_look_shows_a_users_target(plan_for, capsys):
     assert f"splitbrain run {plan.target} --compose bank --workload set --nemesis partition,pause -o T=9" in shown
 
 
-def test_a_mix_kills_no_container_that_would_not_come_back(plan_for, capsys):
+def test_fault_mix_does_not_kill_containers_that_cannot_restart(plan_for, capsys):
     plan = plan_for("def survey(self, site): return Survey()", nemesis=["default"], no_restart="it was started with --rm")
-    look_command.take_settings(plan)
+    look_command.apply_detected_settings(plan)
     assert plan.nemesis == ["partition", "pause"] and "containers are not killed: it was started with --rm" in capsys.readouterr().err

@@ -6,16 +6,16 @@ from itertools import combinations
 import pytest
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.checker import CheckContext, Phase
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.happened import name_causes
-from splitbrain.harness.judge.losses import Gap, Shown, gaps, moments
-from splitbrain.harness.op import Op
-from splitbrain.harness.report.cause import _happened, _usually
-from splitbrain.harness.report.summary import LINES, summary
-from splitbrain.harness.store.results import Results, compose
-from splitbrain.harness.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
-from tests.harness.lossy_runs import NODES, S, judged, run
+from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.report.cause import _describe_events, _describe_other_cases
+from splitbrain.harness.report.summary import MAX_LINES, format_summary
+from splitbrain.harness.store.results import Results, combine_verdicts
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
+from tests.harness.lossy_runs import NODES, S, check_lossy_history, make_lossy_history
 
 TICKS = History([Op(index, index * S, 0, "ok", "x", None, node="n1") for index in range(30)])
 
@@ -27,7 +27,7 @@ def test_losses_are_explained_by_as_few_moments_as_possible(seed):
     for _ in range(rng.randrange(1, 8)):
         there = rng.randrange(10)
         found.append(Gap(there, there, rng.randrange(there + 1, 12)))
-    losses = moments(found, TICKS)
+    losses = group_into_losses(found, TICKS)
     assert sum(loss.count for loss in losses) == len(found)
     assert all(loss.between_s[0] < loss.between_s[1] for loss in losses)
     between = [tick + 0.5 for tick in range(12)]
@@ -43,20 +43,20 @@ def test_losses_are_explained_by_as_few_moments_as_possible(seed):
 def test_the_gap_of_an_item_is_from_its_last_read_to_the_first_that_misses_it(seed):
     rng, reads, at = random.Random(seed), [], 2
     for _ in range(rng.randrange(9)):
-        reads.append(Shown(at, at + rng.randrange(1, 3), rng.sample("ab", rng.randrange(3))))
+        reads.append(ReadResult(at, at + rng.randrange(1, 3), rng.sample("ab", rng.randrange(3))))
         at += rng.randrange(1, 4)
-    found = gaps({"a": (0, 1)}, reads)
+    found = find_gaps({"a": (0, 1)}, reads)
     having = [read for read in reads if "a" in read.items]
     until = max([1, *(read.ret for read in having)])
     after = [read for read in reads if read.call > until]
     assert found == ([Gap(1, max(having, key=lambda read: read.ret).call if having else 0, after[0].ret)] if after else [])
 
 
-def test_who_must_decide_reads_what_is_lost_and_what_happened_then():
+def test_summary_shows_what_was_lost_and_what_happened_then():
     everywhere = {"pairs": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]}
-    history = run(("partition", everywhere, 4.9, 20.5), ("kill", {"nodes": ["n1"]}, 22, 24), ("clock", {"nodes": ["n3"]}, 30, 31))
+    history = make_lossy_history(("partition", everywhere, 4.9, 20.5), ("kill", {"nodes": ["n1"]}, 22, 24), ("clock", {"nodes": ["n3"]}, 30, 31))
     moved = {"time": 23 * S, "event": "primary-changed", "before": ["n1"], "primaries": ["n2"], "unseen_s": 0.5}
-    assert summary(judged(history, moved)) == [
+    assert format_summary(check_lossy_history(history, moved)) == [
         "INVALID  store/x: 150 of 200 acknowledged adds (75 %) are on no node (lost-write)",
         "  expected      linearizable: each operation takes effect at one moment between its call and its answer",
         "  when          all of them were acknowledged to clients of n1 between 5.0 s and 19.9 s, during the partition between",
@@ -67,7 +67,7 @@ def test_who_must_decide_reads_what_is_lost_and_what_happened_then():
 
 @pytest.mark.parametrize(("heal_begins", "throughout"), [(20.5, True), (10, False)])
 def test_a_fault_that_was_being_healed_was_not_in_place_throughout(heal_begins, throughout):
-    (loss,) = judged(run(("pause", {"nodes": ["n2"]}, 4.9, heal_begins, 20.5))).at_end[0].lost
+    (loss,) = check_lossy_history(make_lossy_history(("pause", {"nodes": ["n2"]}, 4.9, heal_begins, 20.5))).at_end[0].lost
     assert bool(loss.during) == throughout
 
 
@@ -80,28 +80,28 @@ def test_a_fault_that_was_being_healed_was_not_in_place_throughout(heal_begins, 
         ((12, 13), ""),
     ],
 )
-def test_a_fault_is_called_needless_only_for_what_came_before_all_of_them(wrong_at_s, told):
-    history = run(("pause", {"nodes": ["n2"]}, 4.95, 10))
-    results = judged(history)
+def test_faults_are_called_unnecessary_only_for_violations_before_first_fault(wrong_at_s, told):
+    history = make_lossy_history(("pause", {"nodes": ["n2"]}, 4.95, 10))
+    results = check_lossy_history(history)
     at = [next(op.index for op in history.ops if op.type == "ok" and op.time >= second * S) for second in wrong_at_s]
     results.anomalies, results.at_end, results.broken = [Anomaly("lost-write", "it is lost", [index]) for index in at], [], []
-    name_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES, results)
-    assert _usually(results.example) == told
+    annotate_causes(history, [{"time": 0, "event": "nodes", "nodes": NODES}], NODES, results)
+    assert _describe_other_cases(results.example) == told
 
 
-def test_a_loss_without_a_fault_is_told_as_such_and_the_text_stays_short():
-    results = judged(run(("clock", {"nodes": ["n3"]}, 30, 31)))
-    assert summary(results)[-1] == "  meanwhile     no fault was in place"
+def test_loss_without_fault_is_reported_and_summary_stays_short():
+    results = check_lossy_history(make_lossy_history(("clock", {"nodes": ["n3"]}, 30, 31)))
+    assert format_summary(results)[-1] == "  meanwhile     no fault was in place"
     results.coverage["damaged"] = {"n1": [f"/data/{'x' * 100}{number}" for number in range(40)]}
-    assert len(summary(results)) <= LINES
+    assert len(format_summary(results)) <= MAX_LINES
 
 
-def test_a_checker_of_somebody_elses_may_give_a_reason_alone():
-    assert summary(compose("x", {"mine": Verdict(False, reason="the bill is wrong")}, "", [])) == ["INVALID  x: the bill is wrong"]
-    assert summary(compose("x", {"mine": Verdict(False)}, "", [])) == ["INVALID  x: a checker rejected it"]
+def test_user_checker_may_be_invalid_without_anomalies():
+    assert format_summary(combine_verdicts("x", {"mine": Verdict(False, reason="the bill is wrong")}, "", [])) == ["INVALID  x: the bill is wrong"]
+    assert format_summary(combine_verdicts("x", {"mine": Verdict(False)}, "", [])) == ["INVALID  x: a checker rejected it"]
 
 
-def test_of_old_reads_it_is_told_how_many_where_and_whether_a_fault_was_needed():
+def test_stale_read_summary_has_counts_nodes_and_faults():
     at_end = AtEnd("keys", 61, late=23, late_reads=253, reads=3168, late_s=1.8, nodes=NODES)
     behind = {
         "nodes": {"n1": {"behind": 4}, "n2": {"behind": 249}},
@@ -117,7 +117,7 @@ def test_of_old_reads_it_is_told_how_many_where_and_whether_a_fault_was_needed()
     wrote = [Wrote("n2", 13.6, "n1 lost quorum"), Wrote("n1", 13.2, "n1 became leader"), Wrote("n3", 13.0, "n1 panics")]
     results.nodes = {"n1": "shop_db_1"}
     results.example = Example("nonlinearizable", (13.6, 14.1), "stale-read", "r1", Happened(wrote=wrote), {"": 5}, 8)
-    assert summary(results) == [
+    assert format_summary(results) == [
         "INVALID  x: 253 of 3,168 reads (8 %) were out of date, by up to 1.8 s (stale-read, on 24 of 72 keys)",
         "  at the end    every node shows the latest acknowledged write of all 61 keys",
         "  for example   right until 13.6 s, wrong at 14.1 s (key r1)",
@@ -135,14 +135,14 @@ def test_of_old_reads_it_is_told_how_many_where_and_whether_a_fault_was_needed()
         (["n1"], ["n2"], "the primary changed from n1 to n2 (seen at 36 s)"),
     ],
 )
-def test_two_primaries_at_once_are_told_as_such(before, now, told):
+def test_primary_changes_are_described(before, now, told):
     move = {"at_s": 36.0, "before": before, "now": now, "since_s": 21.4}
-    assert _happened(Happened(primaries=[move])) == told
+    assert _describe_events(Happened(primaries=[move])) == told
     move["held"] = {"n1": 1135, "n2": 3741}
-    assert _happened(Happened(primaries=[move])) == f"{told}: n2 held 3,741 entries then, n1 1,135"
+    assert _describe_events(Happened(primaries=[move])) == f"{told}: n2 held 3,741 entries then, n1 1,135"
 
 
-def test_what_nodes_held_tells_when_it_disappeared_if_no_read_does():
+def test_entry_counts_locate_loss_if_no_read_does():
     """A database restarts empty. The final reads alone do not show which of two restarts lost the data."""
     ops = [(at / 10, at, "add", at, at) for at in range(200)] + [(40 + n, 900 + n, "read", None, [199]) for n in range(3)]
     lines = [
@@ -154,17 +154,17 @@ def test_what_nodes_held_tells_when_it_disappeared_if_no_read_does():
     nodes = {900: "n1", 901: "n2", 902: "n3"}
     history = History([Op(i, round(t * S), p, type_, f, v, node=nodes.get(p, "n1")) for i, (t, p, type_, f, v) in enumerate(lines)])
     context = CheckContext("linearizable", nodes=NODES, phases=[Phase("final", 39 * S, 50 * S)], is_run=True)
-    results = compose("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
+    results = combine_verdicts("store/x", {"set-full": SetFull().check(history, context)}, "linearizable", [])
     results.coverage, events = {"faults": {}}, [{"event": "nodes", "time": 0, "nodes": NODES}]
-    name_causes(history, events, NODES, results)
+    annotate_causes(history, events, NODES, results)
     (loss,) = results.at_end[0].lost
     assert not loss.seen and loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
     shrank = [("n1", (15.8, 16.9), 79, 0), ("n2", (16.7, 17.0), 79, 2), ("n1", (7.9, 8.4), 20, 0), ("n3", (41.0, 42.0), 99, 0)]
     names = ("node", "between_s", "before", "after")
     results.convergence = {"shrank": [dict(zip(names, one)) for one in shrank]}
-    name_causes(history, events, NODES, results)
+    annotate_causes(history, events, NODES, results)
     assert loss.happened.faults == ["restart of n1 (8.0 to 8.5 s)", "restart of n1 (16.0 to 16.5 s)"]
     assert (
         "  shrank        n1 from 20 to 0 entries between 7.9 s and 8.4 s; n1 from 79 to 0 entries between 15.8 s and 17.0 s, n2"
-        in summary(results)
+        in format_summary(results)
     )

@@ -13,12 +13,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from splitbrain.harness.errors import SetupError, UsageError
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.experiments import batch, machines
-from splitbrain.harness.experiments.machines import _packed, is_exposed, on_scheduler, run_here
+from splitbrain.harness.experiments.machines import _pack_arguments, is_exposed, use_scheduler, run_on_worker
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
-from tests.harness.runs import gone, splitbrain
+from tests.harness.runs import wait_until_false, splitbrain
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -32,13 +32,13 @@ finds = ["nonlinearizable"]
 """
 
 
-def test_what_a_run_needs_travels_with_it(tmp_path):
+def test_plan_schedule_and_code_are_sent_to_the_worker(tmp_path):
     for name in ("mydb.py", "helper.py", ".venv/other.py", "env/pyvenv.cfg", "env/lib.py", "cut.toml", "password.txt"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(f"# {name}")
     plan = Plan(f"{tmp_path}/mydb.py:Db", schedule=f"{tmp_path}/cut.toml", store=f"{tmp_path}/store")
     write_plan(plan, tmp_path / "plan.toml")
-    files, words, store = _packed([f"{tmp_path}/plan.toml", "--seed", "3"])
+    files, words, store = _pack_arguments([f"{tmp_path}/plan.toml", "--seed", "3"])
     assert words == ["plan.toml", "--seed", "3"] and store == tmp_path / "store"
     assert {name.partition("/")[2] or name for name in files} == {"plan.toml", "mydb.py", "helper.py", "cut.toml"}
     there = tmp_path / "there"
@@ -47,14 +47,14 @@ def test_what_a_run_needs_travels_with_it(tmp_path):
         (there / name).write_bytes(data)
     moved = load_toml(there / "plan.toml")
     assert moved["target"].endswith("mydb.py:Db") and (there / moved["schedule"]).is_file() and moved["store"] == "store"
-    _, words, store = _packed(["quorum_store", "--schedule", "failover", "--store", "x"])
+    _, words, store = _pack_arguments(["quorum_store", "--schedule", "failover", "--store", "x"])
     assert words == ["quorum_store", "--schedule", "failover"] and store == Path("x")
 
 
-def test_a_users_own_fault_travels_with_a_schedule_that_names_it(tmp_path):
+def test_custom_fault_file_is_sent_to_the_worker(tmp_path):
     (tmp_path / "shake.py").write_text("# a fault")
     write_plan(Plan("quorum_store", own_faults=[f"{tmp_path}/shake.py:Shake"]), tmp_path / "plan.toml")
-    files, _, _ = _packed([f"{tmp_path}/plan.toml"])
+    files, _, _ = _pack_arguments([f"{tmp_path}/plan.toml"])
     (named,) = tomllib.loads(files["plan.toml"].decode())["own_faults"]
     assert files[named.removesuffix(":Shake")] == b"# a fault"
 
@@ -67,35 +67,35 @@ def nobody():
         yield f"127.0.0.1:{held.getsockname()[1]}"
 
 
-def test_a_scheduler_that_is_not_there_is_named(monkeypatch, nobody):
+def test_unreachable_scheduler_is_a_usage_error(monkeypatch, nobody):
     monkeypatch.setattr(machines, "CONNECT_S", 1)
-    with pytest.raises(UsageError, match="no Dask scheduler answers at") as refused, on_scheduler(f"tcp://{nobody}"):
+    with pytest.raises(UsageError, match="no Dask scheduler answers at") as refused, use_scheduler(f"tcp://{nobody}"):
         pass
     assert "--host 127.0.0.1 --dashboard-address 127.0.0.1:" in refused.value.way_out
 
 
 def test_tls_without_certificates_says_what_is_missing(monkeypatch, nobody):
     monkeypatch.setattr(machines, "CONNECT_S", 1)
-    with pytest.raises(UsageError) as refused, on_scheduler(f"tls://{nobody}"):
+    with pytest.raises(UsageError) as refused, use_scheduler(f"tls://{nobody}"):
         pass
     assert "certificates" in refused.value.way_out
 
 
-def test_only_loopback_goes_without_tls():
+def test_non_loopback_address_without_tls_is_exposed():
     assert not any(map(is_exposed, ("tcp://127.0.0.1:8786", "localhost:8786", "tcp://[::1]:8786", "tls://db.example:8786")))
     assert all(map(is_exposed, ("tcp://192.0.2.1:8786", "db.example:8786", "tcp://127.0.0.1.example:8786")))
 
 
-def test_a_run_on_a_worker_leaves_nothing_there(tmp_path):
-    code, results, says, folder = run_here(["nosuch"], {}, 30)
+def test_failed_run_on_a_worker_returns_its_error_and_no_folder(tmp_path):
+    code, results, says, folder = run_on_worker(["nosuch"], {}, 30)
     assert (code, results, folder) == (254, {}, b"") and "nosuch" in says
 
 
-def listening():
+def list_listening_addresses():
     return {each.laddr for each in psutil.Process().net_connections() if each.status == psutil.CONN_LISTEN}
 
 
-def greeting_without_a_certificate(port):
+def read_without_certificate(port):
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
@@ -105,28 +105,28 @@ def greeting_without_a_certificate(port):
         return b""
 
 
-def test_several_jobs_run_on_a_local_cluster_that_nobody_else_can_use(monkeypatch):
+def test_local_dask_cluster_listens_on_loopback_and_requires_a_certificate(monkeypatch):
     from distributed import get_worker
 
-    before, both = listening(), threading.Barrier(2, timeout=30)
+    before, both = list_listening_addresses(), threading.Barrier(2, timeout=30)
 
     def start(command, cwd):
         both.wait()
         schedulers.append(get_worker().scheduler.address)
 
     schedulers = []
-    monkeypatch.setattr(batch._runs, "start", start)
-    with on_scheduler("", jobs=2), ThreadPoolExecutor(2) as pool:
-        assert listening() == before, "it starts with the first run"
-        assert [ended.says for ended in pool.map(batch.run_line, [["a"], ["b"]], [30, 30])] == ["interrupted before it began"] * 2
-        assert {address.ip for address in listening() - before} == {"127.0.0.1"}
+    monkeypatch.setattr(batch._children, "start", start)
+    with use_scheduler("", jobs=2), ThreadPoolExecutor(2) as pool:
+        assert list_listening_addresses() == before, "it starts with the first run"
+        assert [ended.says for ended in pool.map(batch.run_arguments, [["a"], ["b"]], [30, 30])] == ["interrupted before it began"] * 2
+        assert {address.ip for address in list_listening_addresses() - before} == {"127.0.0.1"}
         assert schedulers[0].startswith("tls://127.0.0.1:")
         port = int(schedulers[0].rpartition(":")[2])
-        assert greeting_without_a_certificate(port) == b""
-    assert gone(lambda: listening() != before, 10)
+        assert read_without_certificate(port) == b""
+    assert wait_until_false(lambda: list_listening_addresses() != before, 10)
 
 
-def begin(*words):
+def start_dask(*words):
     words = (*words, "--dashboard-address", "127.0.0.1:0")  # without a dashboard, too, Dask serves HTTP there
     return subprocess.Popen([sys.executable, "-m", "dask", *map(str, words)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
@@ -136,11 +136,11 @@ def test_a_series_on_workers_gives_the_same_table(tmp_path):
     (tmp_path / "findings").mkdir()
     (tmp_path / "findings" / "quorum_store.toml").write_text(FINDING)
     scheduler_file = tmp_path / "scheduler.json"
-    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
+    processes = [start_dask("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
     try:
-        assert gone(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
+        assert wait_until_false(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
         address = json.loads(scheduler_file.read_text())["address"]
-        processes.append(begin("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
+        processes.append(start_dask("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
         done = splitbrain("track", "--findings", tmp_path / "findings", "--scheduler", address, "--store", tmp_path / "store")
     finally:
         for process in processes:
@@ -154,24 +154,24 @@ def test_a_series_on_workers_gives_the_same_table(tmp_path):
 
 
 @pytest.mark.slow
-def test_the_end_of_all_workers_and_of_the_scheduler_is_told(tmp_path, capsys):
+def test_loss_of_all_workers_and_of_the_scheduler_is_reported(tmp_path, capsys):
     scheduler_file = tmp_path / "scheduler.json"
-    processes = [begin("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
+    processes = [start_dask("scheduler", "--host", "127.0.0.1", "--port", 0, "--no-dashboard", "--scheduler-file", scheduler_file)]
     try:
-        assert gone(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
+        assert wait_until_false(lambda: not (scheduler_file.exists() and scheduler_file.read_text().endswith("}")), 60), "no scheduler"
         address = json.loads(scheduler_file.read_text())["address"]
-        processes.append(begin("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
+        processes.append(start_dask("worker", address, "--host", "127.0.0.1", "--nthreads", 1, "--no-nanny", "--no-dashboard"))
         output = []
 
         def end_the_scheduler():
-            gone(lambda: not (output.append(capsys.readouterr().err) or "no worker is left" in "".join(output)), 60)
+            wait_until_false(lambda: not (output.append(capsys.readouterr().err) or "no worker is left" in "".join(output)), 60)
             processes[0].kill()
 
-        with on_scheduler(address):
+        with use_scheduler(address):
             processes[1].kill()
             threading.Thread(target=end_the_scheduler).start()
             with pytest.raises(SetupError, match="a run did not come back from the cluster"):
-                batch.run_line(["nosuch"], 30)
+                batch.run_arguments(["nosuch"], 30)
         assert "".join(output).count("no worker is left") == 1
     finally:
         for process in processes:

@@ -4,8 +4,8 @@ import pytest
 
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 
 STALE_COUNTER = [add(0, 2), read(1, 0), read(1, 2, FINAL), read(0, 2, FINAL)]
@@ -13,8 +13,8 @@ STALE_SET = [add(0, 2), read(1, "[]"), read(1, "[2]", PAUSE), read(0, "[2]")]
 STALE_TXN = [(0, "txn", "[[:w 1 5]]", "[[:w 1 5]]"), (1, "txn", "[[:r 1 nil]]", "[[:r 1 nil]]"), (0, "txn", "[[:r 1 nil]]", "[[:r 1 5]]")]
 
 
-def judge(path, **more):
-    return judge_path(path, Question(**more))
+def check_file(path, **more):
+    return check_path(path, CheckRequest(**more))
 
 
 def write_log(folder, workload, models="[:strict-serializable]"):
@@ -23,19 +23,19 @@ def write_log(folder, workload, models="[:strict-serializable]"):
 
 
 @pytest.mark.parametrize(("answer", "valid"), [('"hi"', True), ('"ho"', False), ("nil", False)])
-def test_an_echo_is_the_field_of_the_answer(tmp_path, answer, valid):
+def test_echo_field_of_reply_is_checked(tmp_path, answer, valid):
     path = write_edn(tmp_path / "h.edn", [(0, "echo", '"hi"', f'{{:type "echo_ok", :in_reply_to 1, :echo {answer}}}')])
-    assert judge(path).valid is valid
+    assert check_file(path).valid is valid
 
 
 @pytest.mark.parametrize(("last", "valid"), [("[40]", True), ("nil", False)])
 def test_a_broadcast_is_an_eventual_set(tmp_path, last, valid):
     path = write_edn(tmp_path / "h.edn", [(0, "broadcast", 40, 40), read(1, "nil"), read(1, last, FINAL), read(0, "[40]", FINAL)])
-    results = judge(path)
+    results = check_file(path)
     assert (results.valid, results.expected) == (valid, "eventual-consistency")
-    assert judge(path, consistency="linearizable").valid is False
+    assert check_file(path, consistency="linearizable").valid is False
     write_history(read_history(path), tmp_path / "h.json")
-    assert judge(tmp_path / "h.json").valid is valid
+    assert check_file(tmp_path / "h.json").valid is valid
 
 
 @pytest.mark.parametrize(
@@ -47,21 +47,21 @@ def test_a_broadcast_is_an_eventual_set(tmp_path, last, valid):
         ("txn-rw-register", STALE_TXN, "(:read-committed)"),
     ],
 )
-def test_the_log_beside_a_history_names_the_promise(tmp_path, workload, calls, models):
+def test_model_is_read_from_jepsen_log(tmp_path, workload, calls, models):
     path = write_edn(tmp_path / "history.edn", calls)
-    assert judge(path).valid is False
+    assert check_file(path).valid is False
     write_log(tmp_path, workload, models)
-    assert judge(path).valid is judge(tmp_path).valid is True
-    assert judge(path, consistency="strict-serializable").valid is False
+    assert check_file(path).valid is check_file(tmp_path).valid is True
+    assert check_file(path, consistency="strict-serializable").valid is False
     write_history(read_history(tmp_path), tmp_path / "copy.edn")
-    assert judge(tmp_path / "copy.edn").valid is True
+    assert check_file(tmp_path / "copy.edn").valid is True
 
 
-def test_without_a_log_the_store_names_the_workload(tmp_path):
+def test_without_log_workload_is_read_from_folder_name(tmp_path):
     path = write_edn(tmp_path / "g-counter" / "20240301T100000.000Z" / "history.edn", STALE_COUNTER)
-    assert judge(path).valid is False  # any Jepsen test may have this name
+    assert check_file(path).valid is False  # any Jepsen test may have this name
     path.with_name("results.edn").write_text("{:net {:all {:msg-count 8, :msgs-per-op 2.0}}}")
-    assert judge(path).valid is True
+    assert check_file(path).valid is True
 
 
 def test_a_stored_kafka_run_with_a_crashed_client(tmp_path):
@@ -73,4 +73,4 @@ def test_a_stored_kafka_run_with_a_crashed_client(tmp_path):
     ]
     path = write_edn(tmp_path / "h.edn", calls)
     path.write_text(path.read_text().replace(":ok, :process 1, :f :crash", ":info, :process 1, :f :crash"))
-    assert judge(path).valid is True
+    assert check_file(path).valid is True

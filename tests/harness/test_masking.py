@@ -10,20 +10,20 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from splitbrain.harness import masking
+from splitbrain.harness.core import masking
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.clusters.recognised import adopt
-from splitbrain.harness.errors import UsageError, short
-from splitbrain.harness.masking import mask, mask_option, remember
-from splitbrain.harness.op import Op
-from splitbrain.harness.setup import make_target
+from splitbrain.harness.clusters.detection import adopt_instance_options
+from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.masking import mask, mask_option, register_secrets
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.files import mask_files, write_schedule
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.store.plan import Plan, read_plan
-from splitbrain.harness.store.runs import new_run
-from splitbrain.harness.systems.facts import Instance
-from tests.harness.foreign import command, get, write_run
+from splitbrain.harness.store.runs import create_run_folder
+from splitbrain.harness.core.protocols.containers import Instance
+from tests.harness.foreign import run_cli_process, get, write_run
 
 SECRET = 'Fern9 p@ss/"wörd'
 LEAKY = """
@@ -55,14 +55,14 @@ class Leaky(sb.Target):
 
 @pytest.fixture(autouse=True)
 def no_secrets():
-    masking.forget()
+    masking.clear_secrets()
     yield
-    masking.forget()
+    masking.clear_secrets()
 
 
 @pytest.mark.parametrize("form", [str, quote, quote_plus, lambda text: quote(text).replace("%C3%B6", "%c3%b6"), json.dumps, repr])
 def test_a_secret_is_masked_however_it_is_quoted(form):
-    remember([SECRET])
+    register_secrets([SECRET])
     assert mask(f"login {form(SECRET)} failed").replace("'", "").replace('"', "") == "login *** failed"
 
 
@@ -78,17 +78,17 @@ def test_a_secret_is_masked_however_it_is_quoted(form):
         ("ssh://git@host:22/x", "ssh://git@host:22/x"),
     ],
 )
-def test_passwords_inside_options(option, stored):
+def test_passwords_inside_options_are_masked(option, stored):
     assert mask_option(option) == stored
 
 
 def test_an_error_is_masked_before_it_is_shortened():
-    remember([SECRET])
-    assert "Fern" not in short(OSError("x" * 150 + " " + SECRET))
+    register_secrets([SECRET])
+    assert "Fern" not in summarize_error(OSError("x" * 150 + " " + SECRET))
 
 
 def test_masking_keeps_different_values_different_and_names_as_they_are(tmp_path):
-    remember(["Birch-41x", "Alder-52y", "append", "final"])
+    register_secrets(["Birch-41x", "Alder-52y", "append", "final"])
     values = ["Birch-41x", "Alder-52y", "Birch-41x", [["append", "k", 1]], "db://a:one@h", "db://a:two@h"]
     journal = Journal(tmp_path / "history.jsonl")
     ops = [Op(-1, 0, 0, "ok", "append", value, error="bad password append") for value in values]
@@ -105,16 +105,16 @@ def test_masking_keeps_different_values_different_and_names_as_they_are(tmp_path
     assert read_events(tmp_path / "events.jsonl")[1] | {"time": 0} == {"time": 0, "event": "phase", "phase": "final", "says": "***, or ***"}
 
 
-def test_what_counts_as_a_secret_of_a_target(monkeypatch):
+def test_free_text_from_environment_and_detected_passwords_are_secrets(monkeypatch):
     monkeypatch.setenv("WHO", "Maple-73z")
     monkeypatch.setenv("READS", "serializable")
     target = make_target(Plan("etcd", target_options={"user": "env:WHO", "reads": "env:READS"}))
-    adopt(target, {"n1": Instance("etcd", options={"password": "Found-84w"})})
+    adopt_instance_options(target, {"n1": Instance("etcd", options={"password": "Found-84w"})})
     assert mask("Maple-73z Found-84w serializable") == "*** *** serializable"
 
 
 def test_a_stored_plan_has_no_password_and_says_how_to_give_it_again(tmp_path, monkeypatch):
-    folder = new_run(tmp_path, Plan("etcd", target_options={"user": "db://app:Cedar-19@db"}), "abc123")
+    folder = create_run_folder(tmp_path, Plan("etcd", target_options={"user": "db://app:Cedar-19@db"}), "abc123")
     assert "Cedar" not in (folder / "plan.toml").read_text()
     plan = read_plan(folder / "plan.toml")
     with pytest.raises(UsageError, match="-o user=env:NAME"):
@@ -125,7 +125,7 @@ def test_a_stored_plan_has_no_password_and_says_how_to_give_it_again(tmp_path, m
 
 
 def test_a_command_that_was_stored_without_its_password_is_not_replayed(tmp_path, capsys):
-    remember(["Hazel-20"])
+    register_secrets(["Hazel-20"])
     write_schedule(tmp_path / "schedule.toml", '[[line]]\nat = 1\nfault = "command"\nrun = "cli -a Hazel-20 failover"\n')
     assert "Hazel" not in (tmp_path / "schedule.toml").read_text()
     assert main(["run", "quorum_store", "--schedule", str(tmp_path / "schedule.toml"), "--store", str(tmp_path)]) == 254
@@ -133,7 +133,7 @@ def test_a_command_that_was_stored_without_its_password_is_not_replayed(tmp_path
 
 
 def test_files_that_others_wrote_are_masked_at_the_end(tmp_path):
-    remember(["Rowan-31"])
+    register_secrets(["Rowan-31"])
     (tmp_path / "logs").mkdir()
     (tmp_path / "logs" / "server.log").write_bytes(b"\xff\n" * 600_000 + b"pw Rowan-31\n")
     mask_files(tmp_path)
@@ -169,7 +169,7 @@ def test_a_whole_run_stores_and_prints_no_secret(tmp_path):
     (tmp_path / "leaky.py").write_text(LEAKY)
     options = ["-o", "token=env:VAULT", "-o", "url=mq://app:Willow%2F64@mq/v", "--junit", "j.xml", "--details"]
     short_run = ["--nodes", "1", "--healthy", "0", "--time-limit", "1", "--final-wait", "0", "--rate", "20"]
-    code, output = command(tmp_path, "run", "leaky.py", *options, *short_run, VAULT="Spruce/75 x")
+    code, output = run_cli_process(tmp_path, "run", "leaky.py", *options, *short_run, VAULT="Spruce/75 x")
     stored = {str(path.relative_to(tmp_path)): path.read_text() for path in tmp_path.rglob("*") if path.is_file() and path.suffix != ".pyc"}
     assert code == 2, output
     assert [name for name, text in {**stored, "output": output}.items() if "Spruce" in text or "Willow" in text] == []
@@ -183,8 +183,8 @@ def test_a_whole_run_stores_and_prints_no_secret(tmp_path):
 def test_tokens_and_other_spellings_of_a_password_are_masked(option):
     given = option.format("Maple-4-leaf")
     assert mask_option(given) == option.format("***")
-    assert masking.passwords_in(mask_option(given)) == ["***"]  # so a replay asks for it
-    remember(masking.passwords_in(given))
+    assert masking.find_passwords(mask_option(given)) == ["***"]  # so a replay asks for it
+    register_secrets(masking.find_passwords(given))
     assert mask("Maple-4-leaf was refused") == "*** was refused"
 
 

@@ -7,34 +7,34 @@ import msgspec
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments.batch import overlaid
-from splitbrain.harness.experiments.broken import changed
-from splitbrain.harness.experiments.fairness import Strike, difference
-from splitbrain.harness.experiments.matrix import Broken, Row, rows_of
-from splitbrain.harness.experiments.matrix_figures import Figure, _from_convergence, keep, replace, stored
-from splitbrain.harness.experiments.matrix_table import as_promised, of_pattern, page, told, unfair
-from splitbrain.harness.registry import find, names
-from splitbrain.harness.setup import check_fit, make_target, make_workload, workload_class
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.batch import merge_plans
+from splitbrain.harness.experiments.broken import replace_line
+from splitbrain.harness.experiments.fairness import InjectedFault, describe_fault_difference
+from splitbrain.harness.experiments.matrix import LineMutation, Row, read_matrix_rows
+from splitbrain.harness.experiments.matrix_results import Measurement, _fill_from_convergence, keep, replace, read_measurements
+from splitbrain.harness.experiments.matrix_table import is_as_expected, select_pattern_results, format_matrix_page, format_matrix_row, find_unfair_pairs
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.store.resolve import check_fit, make_target, make_workload, load_workload_class
 
-FOLDERS = {name: folder for name in names("targets") if (folder := getattr(find("targets", name), "matrix", None))}
-ROWS = [(name, row) for name, folder in FOLDERS.items() for row in rows_of(folder)]
+FOLDERS = {name: folder for name in list_registered("targets") if (folder := getattr(find("targets", name), "matrix", None))}
+ROWS = [(name, row) for name, folder in FOLDERS.items() for row in read_matrix_rows(folder)]
 
 ROW = Row("p", "because", "a paper", {"target": "quorum_store"}, ["lost-write"], {}, {"target_options": {"hints": True}})
 
 
-def figure(side, valid, promised, pattern="p", **more):
-    return Figure(pattern, side, 1, "local", {True: 0, False: 1}.get(valid, 2), promised, valid, **more)
+def make_measurement(side, valid, promised, pattern="p", **more):
+    return Measurement(pattern, side, 1, "local", {True: 0, False: 1}.get(valid, 2), promised, valid, **more)
 
 
 @pytest.mark.parametrize(("target", "row"), ROWS, ids=lambda each: each.pattern if isinstance(each, Row) else each)
-def test_every_side_of_every_row_is_a_plan_that_its_target_takes(target, row, tmp_path):
+def test_every_side_of_every_row_is_a_valid_plan(target, row, tmp_path):
     assert row.why.endswith(".") and row.source and row.expect
     assert bool(row.near) == bool(row.near_is)
     plans = [row.build_plan(side, 1, str(tmp_path), "local") for side in row.sides]
     for plan in plans:
         made = make_target(plan)
-        workload = workload_class(plan, made)
+        workload = load_workload_class(plan, made)
         check_fit(made, workload, {name: option.default for name, option in workload.options.items()} | plan.workload_options)
         make_workload(plan, [f"n{i + 1}" for i in range(plan.nodes)], "run1")  # it would refuse its options when the nodes are up
         assert made.name == target and plan.time_limit <= 10
@@ -42,7 +42,7 @@ def test_every_side_of_every_row_is_a_plan_that_its_target_takes(target, row, tm
     assert len({str(plan) for plan in plans}) == len(plans), "sides that do not differ show nothing"
 
 
-def test_patterns_have_names_of_their_own():
+def test_pattern_names_are_unique():
     for target in FOLDERS:
         patterns = [row.pattern for name, row in ROWS if name == target]
         assert len(set(patterns)) == len(patterns)
@@ -57,19 +57,19 @@ def test_every_pattern_has_its_page_and_every_page_its_pattern():
     assert sorted(places) == sorted(FOLDERS)  # the whole table of each target
 
 
-def came_out(side, valid, *names):
+def is_expected_outcome(side, valid, *names):
     return ROW.is_expected(side, {"valid": valid, "counts": dict.fromkeys(names, 1)})
 
 
-def test_what_a_side_promises():
-    assert came_out("off", False, "lost-write") and came_out("broken", False, "lost-write")
-    assert not came_out("off", False, "stale-read")  # another anomaly is not the one meant
-    assert not came_out("near", True) and not came_out("broken", True)
-    assert came_out("on", True)
-    assert not came_out("on", "unknown")
+def test_expected_result_of_each_side():
+    assert is_expected_outcome("off", False, "lost-write") and is_expected_outcome("broken", False, "lost-write")
+    assert not is_expected_outcome("off", False, "stale-read")  # another anomaly is not the one meant
+    assert not is_expected_outcome("near", True) and not is_expected_outcome("broken", True)
+    assert is_expected_outcome("on", True)
+    assert not is_expected_outcome("on", "unknown")
 
 
-def test_the_broken_side_is_the_cure_with_one_line_changed(tmp_path):
+def test_broken_side_is_the_on_side_with_one_line_changed(tmp_path):
     row = next(row for target, row in ROWS if (target, row.pattern) == ("quorum_store", "hinted handoff"))
     plan = row.build_plan("broken", 1, str(tmp_path), "local")
     assert plan.target_options == row.build_plan("on", 1, str(tmp_path), "local").target_options
@@ -79,41 +79,41 @@ def test_the_broken_side_is_the_cure_with_one_line_changed(tmp_path):
     assert [(new.strip(), old.strip()) for new, old in lines if new != old] == [(row.broken.into, row.broken.line)]
 
 
-def test_a_line_to_break_stands_there_once():
-    assert changed("if a:\n    b = 1\n", "b = 1", "b = 2", "x.py") == "if a:\n    b = 2\n"
+def test_line_to_break_must_occur_exactly_once():
+    assert replace_line("if a:\n    b = 1\n", "b = 1", "b = 2", "x.py") == "if a:\n    b = 2\n"
     for text, times in (("b = 12", 0), ("b = 1\n  b = 1", 2)):
         with pytest.raises(UsageError, match=f"x.py has the line 'b = 1' {times} times"):
-            changed(text, "b = 1", "b = 2", "x.py")
+            replace_line(text, "b = 1", "b = 2", "x.py")
     with pytest.raises(UsageError, match="breaks nothing"):
-        changed("b = 1", "b = 1", "b = 1", "x.py")
-    gone = Row("p", "because", "a paper", {"target": "quorum_store"}, ["lost-write"], broken=Broken("magic.py", "a", "b"))
+        replace_line("b = 1", "b = 1", "b = 1", "x.py")
+    gone = Row("p", "because", "a paper", {"target": "quorum_store"}, ["lost-write"], broken=LineMutation("magic.py", "a", "b"))
     with pytest.raises(UsageError, match=r"quorum_store ships no file 'magic\.py'"):
         gone.build_plan("broken", 1, "store", "local")
 
 
-CUT = Strike("partition", "n1→n2", 2.0, 3.0, True, True)
+PARTITION = InjectedFault("partition", "n1→n2", 2.0, 3.0, True, True)
 
 
 @pytest.mark.parametrize(
     ("other", "why"),
     [
-        ([CUT], ""),
-        ([Strike("partition", "n1→n2", 2.3, 2.9, True, True)], ""),  # the same schedule on a busy machine
+        ([PARTITION], ""),
+        ([InjectedFault("partition", "n1→n2", 2.3, 2.9, True, True)], ""),  # the same schedule on a busy machine
         ([], "1 and 0 faults"),
-        ([Strike("partition", "n1→n3", 2.0, 3.0, True, True)], "partition n1→n2 and partition n1→n3"),
-        ([Strike("partition", "n1→n2", 4.0, 3.0, True, True)], "at 2 s for 3 s, and at 4 s for 3 s"),
-        ([Strike("partition", "n1→n2", 2.0, 1.0, True, True)], "at 2 s for 3 s, and at 2 s for 1 s"),
-        ([Strike("partition", "n1→n2", 2.0, 3.0, True, False)], "in place, exercised and in place"),
+        ([InjectedFault("partition", "n1→n3", 2.0, 3.0, True, True)], "partition n1→n2 and partition n1→n3"),
+        ([InjectedFault("partition", "n1→n2", 4.0, 3.0, True, True)], "at 2 s for 3 s, and at 4 s for 3 s"),
+        ([InjectedFault("partition", "n1→n2", 2.0, 1.0, True, True)], "at 2 s for 3 s, and at 2 s for 1 s"),
+        ([InjectedFault("partition", "n1→n2", 2.0, 3.0, True, False)], "in place, exercised and in place"),
     ],
 )
-def test_a_pair_is_fair_if_both_met_the_same_faults(other, why):
-    assert difference([CUT], other).endswith(why) and bool(difference([CUT], other)) == bool(why)
-    pair = [figure("off", False, True, strikes=[CUT]), figure("on", True, True, strikes=other)]
-    assert bool(unfair(ROW, pair)) == bool(why)
-    assert ("had different faults" in page("quorum_store", [ROW], pair)) == bool(why)
+def test_pair_is_fair_only_with_the_same_faults(other, why):
+    assert describe_fault_difference([PARTITION], other).endswith(why) and bool(describe_fault_difference([PARTITION], other)) == bool(why)
+    pair = [make_measurement("off", False, True, strikes=[PARTITION]), make_measurement("on", True, True, strikes=other)]
+    assert bool(find_unfair_pairs(ROW, pair)) == bool(why)
+    assert ("had different faults" in format_matrix_page("quorum_store", [ROW], pair)) == bool(why)
 
 
-def test_replicas_that_stay_apart_count_where_a_row_is_about_them():
+def test_divergence_counts_only_in_rows_about_divergence():
     apart = {"still": 3, "heals": [{"at_s": 1.0, "apart": 3, "equal_after_s": None}]}
     equal = {"still": 0, "heals": [{"at_s": s, "apart": s > 1, "equal_after_s": s / 10} for s in (1.0, 4.0, 6.0)]}
     row = msgspec.structs.replace(ROW, divergence=True)
@@ -121,93 +121,93 @@ def test_replicas_that_stay_apart_count_where_a_row_is_about_them():
     assert row.is_expected("off", kept) and row.is_expected("near", kept) and not row.is_expected("on", kept)
     assert not ROW.is_expected("off", kept) and ROW.is_expected("on", kept)
     assert row.is_expected("on", {**kept, "convergence": equal}) and not row.is_expected("off", {**kept, "convergence": equal})
-    off, on = figure("off", True, True), figure("on", True, True)
-    _from_convergence(off, apart)
-    _from_convergence(on, equal)
-    text = told(row, [off, on])
+    off, on = make_measurement("off", True, True), make_measurement("on", True, True)
+    _fill_from_convergence(off, apart)
+    _fill_from_convergence(on, equal)
+    text = format_matrix_row(row, [off, on])
     assert text["off"] == "divergence in 1 of 1; replicas different for good in 1 of 1"
     assert text["on"] == "valid in 1 of 1; replicas equal 0.5 s after a heal"
-    assert "replicas" not in told(ROW, [off, on])["off"]
+    assert "replicas" not in format_matrix_row(ROW, [off, on])["off"]
 
 
-def test_a_table_is_as_promised_only_if_all_that_ran_says_so():
-    good = [figure("off", False, True), figure("on", True, True)]
-    assert as_promised([ROW], good) is True
-    assert as_promised([ROW], [*good, figure("off", True, False)]) is True  # an anomaly need not come in every run
-    assert as_promised([ROW], [*good, figure("on", False, False)]) is False
-    assert as_promised([ROW], [figure("off", True, False), figure("on", True, True)]) is False
-    assert as_promised([ROW], [*good, figure("on", "unknown", False)]) is None
-    assert as_promised([ROW], good[:1]) is None
-    assert as_promised([ROW], []) is None
-    assert as_promised([ROW], good[:1], ["off"]) is True  # only what was asked for
-    met = [msgspec.structs.replace(good[0], strikes=[CUT]), good[1]]
-    assert as_promised([ROW], met) is None and as_promised([ROW], met, ["on"]) is True  # a pair that met other faults compares nothing
-    assert as_promised([ROW], [*met, figure("on", False, False)]) is False
+def test_matrix_is_as_expected_only_if_all_requested_sides_are():
+    good = [make_measurement("off", False, True), make_measurement("on", True, True)]
+    assert is_as_expected([ROW], good) is True
+    assert is_as_expected([ROW], [*good, make_measurement("off", True, False)]) is True  # an anomaly need not come in every run
+    assert is_as_expected([ROW], [*good, make_measurement("on", False, False)]) is False
+    assert is_as_expected([ROW], [make_measurement("off", True, False), make_measurement("on", True, True)]) is False
+    assert is_as_expected([ROW], [*good, make_measurement("on", "unknown", False)]) is None
+    assert is_as_expected([ROW], good[:1]) is None
+    assert is_as_expected([ROW], []) is None
+    assert is_as_expected([ROW], good[:1], ["off"]) is True  # only what was asked for
+    met = [msgspec.structs.replace(good[0], strikes=[PARTITION]), good[1]]
+    assert is_as_expected([ROW], met) is None and is_as_expected([ROW], met, ["on"]) is True  # a pair that met other faults compares nothing
+    assert is_as_expected([ROW], [*met, make_measurement("on", False, False)]) is False
 
 
-def test_figures_are_stored_line_by_line_and_told(tmp_path):
+def test_measurements_are_stored_reloaded_and_formatted(tmp_path):
     path = tmp_path / "deep" / "matrix.jsonl"
-    assert stored(path, [ROW]) == []
-    first = figure("off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0)
+    assert read_measurements(path, [ROW]) == []
+    first = make_measurement("off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0)
     first.fingerprint = ROW.fingerprint("off")
-    for each in (first, figure("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.fingerprint("on"))):
+    for each in (first, make_measurement("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.fingerprint("on"))):
         keep(path, each)
-    found = stored(path, [ROW])
+    found = read_measurements(path, [ROW])
     assert found[0] == first
-    text = told(ROW, found)
+    text = format_matrix_row(ROW, found)
     assert (text["off"], text["on"]) == ("lost-write in 1 of 1, first after 1.2 s", "valid in 1 of 1")
     assert "p50 1.0 → 2.0 ms" in text["cost"]
-    assert "element 7 is missing" in page("quorum_store", [ROW], found)
-    assert stored(path, [msgspec.structs.replace(ROW, on={})]) == [first]  # the other side's figures are of another row now
+    assert "element 7 is missing" in format_matrix_page("quorum_store", [ROW], found)
+    assert read_measurements(path, [msgspec.structs.replace(ROW, on={})]) == [first]  # the other side's figures are of another row now
     replace(path, [first])
     with path.open("a") as file:
         file.write('{"pattern": "p", "si')  # killed in the middle of a line
-    assert stored(path, [ROW]) == [first]
+    assert read_measurements(path, [ROW]) == [first]
 
 
-def test_one_node_alone_costs_no_messages_and_one_that_was_not_asked_says_nothing():
-    pair = [figure("off", False, True), figure("on", True, True)]
-    assert "messages" not in told(ROW, pair)["cost"]
-    assert told(ROW, [msgspec.structs.replace(each, files=["serve"]) for each in pair])["cost"].endswith(", no messages")
+def test_cost_says_no_messages_only_if_nodes_reported_metrics():
+    pair = [make_measurement("off", False, True), make_measurement("on", True, True)]
+    assert "messages" not in format_matrix_row(ROW, pair)["cost"]
+    assert format_matrix_row(ROW, [msgspec.structs.replace(each, files=["serve"]) for each in pair])["cost"].endswith(", no messages")
 
 
-def test_what_is_shown_of_a_pattern_is_from_one_cluster():
-    pair = [figure("off", False, True, p50_ms=1.0), figure("on", True, True, p50_ms=2.0)]
+def test_pattern_results_come_from_one_cluster():
+    pair = [make_measurement("off", False, True, p50_ms=1.0), make_measurement("on", True, True, p50_ms=2.0)]
     there = [msgspec.structs.replace(each, cluster="docker", p50_ms=50.0) for each in pair]
-    assert of_pattern(ROW, [*there, *pair]) == pair and of_pattern(ROW, there) == there and of_pattern(ROW, []) == []
-    details = page("quorum_store", [ROW], [*there, *pair]).partition("## p")[2]
+    assert select_pattern_results(ROW, [*there, *pair]) == pair and select_pattern_results(ROW, there) == there and select_pattern_results(ROW, []) == []
+    details = format_matrix_page("quorum_store", [ROW], [*there, *pair]).partition("## p")[2]
     assert "p50 1.0 → 2.0 ms" in details and "in 1 of 1" in details
 
 
-def test_the_terminal_shows_the_witness_as_it_was_told(capsys, tmp_path):
+def test_terminal_prints_the_witness_without_interpreting_markup(capsys, tmp_path):
     row = next(row for target, row in ROWS if target == "quorum_store")
-    seen = figure("off", False, True, row.pattern, witness="read #7 shows [b] and misses [/b]", mark=row.fingerprint("off"))
+    seen = make_measurement("off", False, True, row.pattern, witness="read #7 shows [b] and misses [/b]", mark=row.fingerprint("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", seen)
     main(["matrix", "quorum_store", "--pattern", row.pattern, "--seeds", "0", "--store", str(tmp_path)])
     assert "seed 1: read #7 shows [b] and misses [/b]" in " ".join(capsys.readouterr().out.split())
 
 
-def test_a_side_lies_over_the_plan_table_by_table():
-    laid = overlaid({"nodes": 3, "target_options": {"r": 1, "w": 1}}, {"target_options": {"r": 2}})
+def test_side_is_merged_into_the_plan_table_by_table():
+    laid = merge_plans({"nodes": 3, "target_options": {"r": 1, "w": 1}}, {"target_options": {"r": 2}})
     assert laid == {"nodes": 3, "target_options": {"r": 2, "w": 1}}
 
 
-def test_a_wrong_row_and_an_unknown_pattern_are_said(tmp_path):
+def test_invalid_row_and_unknown_pattern_are_usage_errors(tmp_path):
     (tmp_path / "1.toml").write_text("pattern = 1")
     with pytest.raises(UsageError, match=r"1\.toml: Expected `str`"):
-        rows_of(tmp_path)
+        read_matrix_rows(tmp_path)
     with pytest.raises(UsageError, match="no pattern 'magic'"):
-        rows_of(Path(FOLDERS["quorum_store"]), "magic")
+        read_matrix_rows(Path(FOLDERS["quorum_store"]), "magic")
 
 
-def test_a_schedule_lies_beside_its_rows_and_counts_by_what_it_says(tmp_path):
+def test_schedule_is_found_next_to_its_row_and_fingerprinted_by_content(tmp_path):
     marks = []
     for place, at in (("a", "1s"), ("b", "1s"), ("c", "2s")):
         (tmp_path / place / "schedules").mkdir(parents=True)
         (tmp_path / place / "schedules" / "cut.toml").write_text(f'says = "a cut"\n[[line]]\nat = "{at}"\nfault = "partition"\n')
         row = 'pattern = "p"\nwhy = "w."\nsource = "s"\nexpect = ["lost-write"]\n'
         (tmp_path / place / "1.toml").write_text(f'{row}[plan]\ntarget = "quorum_store"\nschedule = "schedules/cut.toml"\n')
-        (row,) = rows_of(tmp_path / place)
+        (row,) = read_matrix_rows(tmp_path / place)
         assert row.build_plan("off", 1, "store", "local").schedule == str(tmp_path / place / "schedules" / "cut.toml")
         marks.append(row.fingerprint("off"))
     assert marks[0] == marks[1] != marks[2]
@@ -221,7 +221,7 @@ def test_a_schedule_lies_beside_its_rows_and_counts_by_what_it_says(tmp_path):
         (["--cluster", "docker", "--jobs", "1"], "tunable quorums, off: no Docker Engine answers"),
     ],
 )
-def test_what_no_run_could_do_is_one_sentence_and_no_figure(monkeypatch, capsys, tmp_path, arguments, says):
+def test_setup_error_is_reported_once_and_stores_no_result(monkeypatch, capsys, tmp_path, arguments, says):
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/nobody")
     assert main(["matrix", "quorum_store", "--store", str(tmp_path), *arguments]) == 254
     told = capsys.readouterr().err
@@ -231,10 +231,10 @@ def test_what_no_run_could_do_is_one_sentence_and_no_figure(monkeypatch, capsys,
 @pytest.mark.parametrize(
     ("more", "says"), [([], "the same command continues"), (["--again"], "the same command without --again continues")]
 )
-def test_who_interrupts_a_matrix_is_told_how_it_goes_on(monkeypatch, capsys, tmp_path, more, says):
+def test_interrupted_matrix_prints_how_to_resume(monkeypatch, capsys, tmp_path, more, says):
     def interrupted(*_):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("splitbrain.harness.cli.matrix_command._run", interrupted)
+    monkeypatch.setattr("splitbrain.harness.cli.commands.matrix_command._run_missing", interrupted)
     assert main(["matrix", "quorum_store", "--store", str(tmp_path), *more]) == 130
     assert says in capsys.readouterr().err

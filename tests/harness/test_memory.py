@@ -9,17 +9,17 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import memory
-from splitbrain.harness.judge.budget import Job, run_jobs
-from splitbrain.harness.verdict import Verdict
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.util import memory
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.core.verdict import Verdict
 
 TOP = Path(__file__).resolve().parents[2]
 GB = 1 << 30
 LINE = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":%s,"error":null,"node":null,"ext":null}\n'
 
 
-def written(path, rounds):
+def write_register_history(path, rounds):
     """Write a history of writes and reads of one register."""
     steps = [("invoke", "write", "%d"), ("ok", "write", "%d"), ("invoke", "read", "null"), ("ok", "read", "%d")]
     with path.open("w") as file:
@@ -28,7 +28,7 @@ def written(path, rounds):
     return path
 
 
-def numbers(folder, **texts):
+def write_files(folder, **texts):
     for name, text in texts.items():
         path = folder / name.replace("__", "/")
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -39,31 +39,31 @@ def numbers(folder, **texts):
 def machine(tmp_path):
     """Return fake /proc and /sys/fs/cgroup folders of a machine with 8 GB, 6 of them free."""
     proc, groups = tmp_path / "proc", tmp_path / "cgroup"
-    numbers(proc, meminfo=f"MemTotal: {8 << 20} kB\nMemAvailable: {6 << 20} kB\n", self__cgroup="0::/\n")
+    write_files(proc, meminfo=f"MemTotal: {8 << 20} kB\nMemAvailable: {6 << 20} kB\n", self__cgroup="0::/\n")
     groups.mkdir()
     return proc, groups
 
 
-def test_free_memory_is_the_least_of_what_bounds_it(machine):
+def test_free_memory_is_minimum_of_all_limits(machine):
     proc, groups = machine
-    assert memory.free(proc, groups) == (6 * GB, "this machine has 8.0 GB", False)
+    assert memory.measure_free_memory(proc, groups) == (6 * GB, "this machine has 8.0 GB", False)
     stat = {"a__memory.stat": f"anon 5\ninactive_file {GB // 2}\nactive_file 0\n", "a__b__memory.max": "max"}
-    numbers(
+    write_files(
         groups,
         **stat,
         **{"a__memory.max": str(2 * GB), "a__memory.current": str(GB), "a__b__memory.current": "5"},
     )
-    numbers(proc, self__cgroup="0::/a/b\n")
-    assert memory.free(proc, groups) == (3 * GB // 2, "the control group's limit is 2.0 GB", False)  # the parent group's
-    numbers(groups, **{"memory__c__memory.limit_in_bytes": str(GB), "memory__c__memory.usage_in_bytes": str(GB // 2)})
-    numbers(proc, self__cgroup="4:memory:/c\n0::/\n")
-    assert memory.free(proc, groups).size == GB // 2
-    numbers(proc, self__cgroup="4:memory:/docker/8a7\n")  # a path of the host, seen from within a container
-    numbers(groups, **{"memory__memory.limit_in_bytes": str(GB), "memory__memory.usage_in_bytes": str(GB // 4)})
-    assert memory.free(proc, groups).size == 3 * GB // 4
-    assert not memory.low(proc, groups)
-    numbers(groups, **{"memory__memory.usage_in_bytes": str(GB - 5)})
-    assert memory.low(proc, groups)
+    write_files(proc, self__cgroup="0::/a/b\n")
+    assert memory.measure_free_memory(proc, groups) == (3 * GB // 2, "the control group's limit is 2.0 GB", False)  # the parent group's
+    write_files(groups, **{"memory__c__memory.limit_in_bytes": str(GB), "memory__c__memory.usage_in_bytes": str(GB // 2)})
+    write_files(proc, self__cgroup="4:memory:/c\n0::/\n")
+    assert memory.measure_free_memory(proc, groups).size == GB // 2
+    write_files(proc, self__cgroup="4:memory:/docker/8a7\n")  # a path of the host, seen from within a container
+    write_files(groups, **{"memory__memory.limit_in_bytes": str(GB), "memory__memory.usage_in_bytes": str(GB // 4)})
+    assert memory.measure_free_memory(proc, groups).size == 3 * GB // 4
+    assert not memory.is_memory_low(proc, groups)
+    write_files(groups, **{"memory__memory.usage_in_bytes": str(GB - 5)})
+    assert memory.is_memory_low(proc, groups)
 
 
 @pytest.mark.parametrize(
@@ -76,21 +76,21 @@ def test_free_memory_is_the_least_of_what_bounds_it(machine):
         (b"w(1,2,0,1)\n", 8),
     ],
 )
-def test_what_is_needed_follows_the_road(monkeypatch, head, times):
-    monkeypatch.setattr(memory, "free", lambda: memory.Free(round(GB * times) + memory.OWN - 5, "so it is"))
+def test_memory_estimate_depends_on_kind_of_history(monkeypatch, head, times):
+    monkeypatch.setattr(memory, "measure_free_memory", lambda: memory.FreeMemory(round(GB * times) + memory.BASE_MEMORY - 5, "so it is"))
     with pytest.raises(HistoryError, match=r"needs about .* GB of memory, but .* are free: so it is"):
-        memory.refuse_large(Path("h.jsonl"), GB, head * 9)
-    monkeypatch.setattr(memory, "free", lambda: memory.Free(round(GB * times) + memory.OWN + 5, ""))
-    memory.refuse_large(Path("h.jsonl"), GB, head * 9)
-    monkeypatch.setattr(memory, "free", lambda: memory.Free(round(GB * (times - 1)) + memory.OWN + 5, ""))
-    memory.refuse_large(Path("h.jsonl"), GB, head * 9, copies=0)
+        memory.check_fits_as_arrays(Path("h.jsonl"), GB, head * 9)
+    monkeypatch.setattr(memory, "measure_free_memory", lambda: memory.FreeMemory(round(GB * times) + memory.BASE_MEMORY + 5, ""))
+    memory.check_fits_as_arrays(Path("h.jsonl"), GB, head * 9)
+    monkeypatch.setattr(memory, "measure_free_memory", lambda: memory.FreeMemory(round(GB * (times - 1)) + memory.BASE_MEMORY + 5, ""))
+    memory.check_fits_as_arrays(Path("h.jsonl"), GB, head * 9, copies=0)
 
 
 @pytest.mark.parametrize("command", [["check"], ["explain"], ["explain", "--minimize"], ["convert", "--to", "edn"]])
-def test_every_command_refuses_and_the_beginning_fits(tmp_path, monkeypatch, capsys, command):
-    path = written(tmp_path / "a file.jsonl", 30_000)
-    left = memory.OWN + 15 * memory.MB
-    monkeypatch.setattr(memory, "free", lambda: memory.Free(left, "the control group's limit is 95 MB"))
+def test_every_command_rejects_large_file_and_suggested_prefix_fits(tmp_path, monkeypatch, capsys, command):
+    path = write_register_history(tmp_path / "a file.jsonl", 30_000)
+    left = memory.BASE_MEMORY + 15 * memory.MB
+    monkeypatch.setattr(memory, "measure_free_memory", lambda: memory.FreeMemory(left, "the control group's limit is 95 MB"))
     monkeypatch.chdir(tmp_path)
     more = [str(tmp_path / "out")] if command[0] == "convert" else []
     assert main([*command, str(path), *more]) == 254
@@ -102,9 +102,9 @@ def test_every_command_refuses_and_the_beginning_fits(tmp_path, monkeypatch, cap
     assert main(["check", str(part)]) == 0
 
 
-def test_under_a_limit_of_its_own_a_process_says_so(tmp_path):
+def test_error_names_ulimit(tmp_path):
     """The limit is `ulimit -v`, as batch systems set it."""
-    path = written(tmp_path / "h.jsonl", 60_000)
+    path = write_register_history(tmp_path / "h.jsonl", 60_000)
 
     def limit():
         resource.setrlimit(resource.RLIMIT_AS, (300 * memory.MB, 300 * memory.MB))
@@ -115,9 +115,9 @@ def test_under_a_limit_of_its_own_a_process_says_so(tmp_path):
     assert "needs about" in ended.stderr and "`ulimit -v` allows this process 300 MB" in ended.stderr
 
 
-def test_a_checker_is_stopped_before_the_kernel_ends_anybody(monkeypatch):
-    monkeypatch.setattr(memory, "low", lambda: True)
-    monkeypatch.setattr(memory, "free", lambda: memory.Free(5, "this machine has 1 GB"))
+def test_checker_is_stopped_before_oom_killer_acts(monkeypatch):
+    monkeypatch.setattr(memory, "is_memory_low", lambda: True)
+    monkeypatch.setattr(memory, "measure_free_memory", lambda: memory.FreeMemory(5, "this machine has 1 GB"))
 
     def grows():
         time.sleep(30)

@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.messages.diagram import diagram
-from splitbrain.harness.messages.journal import FILE, MessageJournal
-from splitbrain.harness.messages.links import MessageLinks, Quality
-from splitbrain.harness.messages.message import BadLine, head_of, parse
-from splitbrain.harness.messages.services import KEPT, LastWriteWins, Linearizable, Sequential, Timestamps
-from splitbrain.harness.verdict import Anomaly
+from splitbrain.harness.report.message_diagram import draw_anomaly_messages
+from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
+from splitbrain.harness.maelstrom.links import MessageLinks, LinkQuality
+from splitbrain.harness.core.message import BadLine, parse_head, parse_message
+from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWins, Linearizable, Sequential, Timestamps
+from splitbrain.harness.core.verdict import Anomaly
 
 
 def read(key):
@@ -25,10 +25,10 @@ def cas(key, old, new, **more):
     return {"type": "cas", "key": key, "from": old, "to": new, **more}
 
 
-def test_a_line_is_a_message_or_is_named():
-    message = parse(b'{"src": "n1", "dest": "n2", "body": {"type": "x", "msg_id": 3}}')
-    assert (message.src, message.dest, head_of(bytes(message.body)).msg_id) == ("n1", "n2", 3)
-    assert head_of(b"[1]").type == ""  # nodes may send each other anything
+def test_valid_line_is_parsed_and_invalid_lines_are_described():
+    message = parse_message(b'{"src": "n1", "dest": "n2", "body": {"type": "x", "msg_id": 3}}')
+    assert (message.src, message.dest, parse_head(bytes(message.body)).msg_id) == ("n1", "n2", 3)
+    assert parse_head(b"[1]").type == ""  # nodes may send each other anything
     for line, says in [
         (b"starting up", "no JSON object: 'starting up'"),
         (b'{"src": 1}', "no message"),
@@ -36,7 +36,7 @@ def test_a_line_is_a_message_or_is_named():
         (b"\xff", "no JSON object"),
     ]:
         with pytest.raises(BadLine, match=says):
-            parse(line)
+            parse_message(line)
 
 
 def test_lin_kv_answers_as_documented():
@@ -50,7 +50,7 @@ def test_lin_kv_answers_as_documented():
     assert store.answer("n1", read([1, {"a": 2}])) == {"type": "read_ok", "value": None}
 
 
-def test_seq_kv_shows_old_states_but_nobody_goes_back():
+def test_seq_kv_serves_stale_but_monotonic_reads():
     stale = 0
     for seed in range(20):
         store, seen = Sequential(Random(seed), lambda: 0.0), 0
@@ -58,9 +58,9 @@ def test_seq_kv_shows_old_states_but_nobody_goes_back():
             assert store.answer("n1", write("x", value))["type"] == "write_ok"
             assert store.answer("n1", read("x"))["value"] == value  # its own write
             other = store.answer("n2", read("x")).get("value", 0)
-            assert max(seen, value - KEPT) <= other <= value
+            assert max(seen, value - RETAINED_STATES) <= other <= value
             stale, seen = stale + (other < value), other
-        assert len(next(iter(store.versions.values()))) <= KEPT + 1
+        assert len(next(iter(store.versions.values()))) <= RETAINED_STATES + 1
     assert stale > 100
 
 
@@ -79,7 +79,7 @@ def test_seq_kv_gets_fresher_by_requests_and_not_by_waiting(seed):
     assert store.answer("n3", read("x"))["value"] == 9  # a write first
 
 
-def test_a_change_of_seq_kv_is_made_in_the_newest_state():
+def test_seq_kv_applies_changes_to_the_newest_state():
     for seed in range(50):
         store = Sequential(Random(seed), lambda: 0.0)
         store.answer("n1", write("x", 0))
@@ -114,9 +114,9 @@ def test_lin_tso_counts():
 
 
 @pytest.mark.parametrize(("distribution", "most"), [("constant", 50), ("uniform", 100), ("exponential", 1000)])
-def test_the_seed_decides_each_messages_fate(distribution, most):
+def test_seed_determines_delay_and_loss(distribution, most):
     def fates(seed):
-        links = MessageLinks(Quality(50, distribution, 0.25, seed))
+        links = MessageLinks(LinkQuality(50, distribution, 0.25, seed))
         drawn = []
         for n in range(400):
             if n % 7 == 0:
@@ -129,8 +129,8 @@ def test_the_seed_decides_each_messages_fate(distribution, most):
     assert 40 <= sum(times) / 400 <= 60 and max(times) <= most and 70 <= lost <= 130
 
 
-def test_bad_links_are_slower_and_cut_ones_count_what_they_drop():
-    links = MessageLinks(Quality())
+def test_degraded_links_delay_and_blocked_links_count_drops():
+    links = MessageLinks(LinkQuality())
     assert links.sample_delivery(("n1", "n2"), 100, 5.0) == (5.0, False)
     links.bad = {("n1", "n2"): {"delay_ms": 100.0, "rate_kbit": 8.0}}
     assert [round(links.sample_delivery(("n1", "n2"), 1000, 0.0)[0], 3) for _ in range(2)] == [1.1, 2.1]
@@ -141,7 +141,7 @@ def test_bad_links_are_slower_and_cut_ones_count_what_they_drop():
     assert not links.arrives(("n1", "n2")) and links.arrives(("n2", "n1")) and links.dropped == {("n1", "n2"): 1}
 
 
-def test_the_diagram_shows_who_said_what_and_what_was_lost(tmp_path):
+def test_diagram_shows_related_and_lost_messages(tmp_path):
     ops = [
         ("invoke", 0, 100, "add", 7, "n1"),
         ("ok", 0, 200, "add", 7, "n1"),
@@ -163,12 +163,12 @@ def test_the_diagram_shows_who_said_what_and_what_was_lost(tmp_path):
         (860, 860, "c2", "n2", "", {"type": "read", "msg_id": 5}),
         (861, 861, "n2", "c2", "", {"type": "read_ok", "messages": [], "in_reply_to": 5}),
     ]
-    journal = MessageJournal(tmp_path / FILE)
+    journal = MessageJournal(tmp_path / MESSAGES_FILE)
     for n, (sent, came, src, dest, lost, body) in enumerate(said):
         journal.record(n, sent * 10**6, came * 10**6, src, dest, lost, json.dumps(body).encode())
     journal.close()
     assert (journal.counts["clients"], journal.counts["servers"], journal.counts["lost"]) == (5, 3, 1)
-    shown = diagram(tmp_path, Anomaly("lost-write", "7 is lost", [0, 1, 2, 3]))
+    shown = draw_anomaly_messages(tmp_path, Anomaly("lost-write", "7 is lost", [0, 1, 2, 3]))
     assert shown == [
         "                c1       c2       n1       n2       n3",
         "   0.101 s      ├────────┼───────>│        │        │      broadcast message=7",
@@ -178,4 +178,4 @@ def test_the_diagram_shows_who_said_what_and_what_was_lost(tmp_path):
         "   0.910 s      │        ├────────┼───────>│        │      read",
         "   0.911 s      │        │<───────┼────────┤        │      read_ok messages=[]",
     ]
-    assert diagram(tmp_path, Anomaly("x", "")) == []
+    assert draw_anomaly_messages(tmp_path, Anomaly("x", "")) == []

@@ -6,22 +6,22 @@ import time
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.capabilities import ErrorTable, Result
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Result
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.op import FAIL, INVOKE, OK
+from splitbrain.harness.core.op import FAIL, INVOKE, OK
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.workload import Completion, Workload
+from splitbrain.harness.core.protocols.workload import Completion, Workload
 
 
 class Conflict(Exception):
     """An error of the system that means that the operation had no effect."""
 
 
-class Registers(Workload):
+class RegisterWorkload(Workload):
     name, read_only = "registers", frozenset({"read"})
 
     def apply(self, client, op):
@@ -50,7 +50,7 @@ class Client:
         return step
 
 
-class Async(Client):
+class AsyncClient(Client):
     async def open(self):
         self.opened += 1
 
@@ -62,7 +62,7 @@ class Async(Client):
         return await step() if callable(step) else step
 
 
-class Blocking(Client):
+class BlockingClient(Client):
     blocking = True
 
     def open(self):
@@ -84,12 +84,12 @@ def read():
     return {"f": "read", "value": None}
 
 
-def run(folder, cls, script, ops, timeout_s=5.0, threads=1):
+def run_ops(folder, cls, script, ops, timeout_s=5.0, threads=1):
     """Run the ops. Return (the clients that were created, (process, type, value, error) of each completion)."""
     kind = type("Kind", (cls,), {"script": list(script), "made": []})
     journal = Journal(folder / "history.jsonl", {"splitbrain": 1})
     start = time.monotonic_ns()
-    workers = {i: ClientWorker(Registers(None), kind, f"n{i + 1}", kind.blocking) for i in range(threads)}
+    workers = {i: ClientWorker(RegisterWorkload(None), kind, f"n{i + 1}", kind.blocking) for i in range(threads)}
 
     async def whole():
         interpreter = Interpreter(workers, journal, clock=lambda: time.monotonic_ns() - start, op_timeout_s=timeout_s)
@@ -102,10 +102,10 @@ def run(folder, cls, script, ops, timeout_s=5.0, threads=1):
     return kind.made, [(op.process, op.type, op.value, op.error) for op in history if op.type != INVOKE]
 
 
-BOTH = pytest.mark.parametrize("cls", [Async, Blocking])
+BOTH_CLIENT_KINDS = pytest.mark.parametrize("cls", [AsyncClient, BlockingClient])
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 @pytest.mark.parametrize(
     ("error", "type_", "says"),
     [
@@ -120,8 +120,8 @@ BOTH = pytest.mark.parametrize("cls", [Async, Blocking])
     ],
     ids=lambda value: type(value).__name__ if isinstance(value, BaseException) else None,
 )
-def test_what_an_exception_proves(tmp_path, cls, error, type_, says):
-    made, done = run(tmp_path, cls, [error, 5], [write(7), write(8)])
+def test_exception_determines_fail_or_info(tmp_path, cls, error, type_, says):
+    made, done = run_ops(tmp_path, cls, [error, 5], [write(7), write(8)])
     assert done[0] == (0, type_, 7, says)  # the value is kept
     assert done[1] == (1 if type_ == "info" else 0, "ok", 5, None)
     kept = isinstance(error, Definite)  # after Definite the connection is sound; after any other error it is reopened
@@ -129,58 +129,58 @@ def test_what_an_exception_proves(tmp_path, cls, error, type_, says):
     assert all(client.closed == 1 for client in made)
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 @pytest.mark.parametrize("error", [Indefinite("in doubt"), TimeoutError(), RuntimeError("what?")], ids=lambda e: type(e).__name__)
-def test_a_read_that_fails_retires_nobody(tmp_path, cls, error):
-    _, done = run(tmp_path, cls, [error, 5], [read(), read()])
+def test_failed_read_does_not_retire_process(tmp_path, cls, error):
+    _, done = run_ops(tmp_path, cls, [error, 5], [read(), read()])
     assert [(process, type_) for process, type_, _, _ in done] == [(0, "fail"), (0, "ok")]
 
 
-@BOTH
-def test_indefinite_outweighs_the_table(tmp_path, cls):
+@BOTH_CLIENT_KINDS
+def test_indefinite_overrides_error_table(tmp_path, cls):
     class Both(Indefinite, Conflict):
         pass
 
-    _, done = run(tmp_path, cls, [Both("?")], write())
+    _, done = run_ops(tmp_path, cls, [Both("?")], write())
     assert done[0][1] == "info"
 
 
-@BOTH
-def test_answers(tmp_path, cls):
-    _, done = run(tmp_path, cls, [3, False, Result(4, {"rev": 9})], [read(), write(7), read()])
+@BOTH_CLIENT_KINDS
+def test_return_values_become_completions(tmp_path, cls):
+    _, done = run_ops(tmp_path, cls, [3, False, Result(4, {"rev": 9})], [read(), write(7), read()])
     assert done == [(0, "ok", 3, None), (0, "fail", 7, "differed"), (0, "ok", 4, None)]
     assert [op.ext for op in read_history(tmp_path).ops][-1] == {"rev": 9}
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 def test_a_client_that_cannot_be_opened_fails_ops_and_backs_off(tmp_path, cls):
     class Dead(cls):
         def open(self):
             raise OSError("no route")
 
     began = time.monotonic()
-    made, done = run(tmp_path, Dead, [], [write(1), write(2), write(3)])
+    made, done = run_ops(tmp_path, Dead, [], [write(1), write(2), write(3)])
     assert done == [(0, "fail", value, "no-client: OSError: no route") for value in (1, 2, 3)]
     assert time.monotonic() - began >= 0.15  # 50 ms, then 100 ms: a dead node is not asked thousands of times
     assert len(made) == 3
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 def test_refused_connections_back_off(tmp_path, cls):
     began = time.monotonic()
-    _, done = run(tmp_path, cls, [ConnectionRefusedError("x"), 1], [write(1), write(2)])
+    _, done = run_ops(tmp_path, cls, [ConnectionRefusedError("x"), 1], [write(1), write(2)])
     assert [type_ for _, type_, _, _ in done] == ["fail", "ok"] and time.monotonic() - began >= 0.05
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 def test_an_op_that_names_a_node_goes_there(tmp_path, cls):
-    made, _ = run(tmp_path, cls, [1, 2, 3], [read(), {**read(), "node": "n2"}, {**read(), "node": "n2"}])
+    made, _ = run_ops(tmp_path, cls, [1, 2, 3], [read(), {**read(), "node": "n2"}, {**read(), "node": "n2"}])
     assert [client.node for client in made] == ["n1", "n2"]
     assert [op.node for op in read_history(tmp_path).ops] == ["n1", "n1", "n2", "n2", "n2", "n2"]
     assert [client.closed for client in made] == [1, 1]
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 def test_a_call_past_its_deadline_is_abandoned_and_touches_nothing(tmp_path, cls):
     release = threading.Event()
 
@@ -208,14 +208,14 @@ def test_a_call_past_its_deadline_is_abandoned_and_touches_nothing(tmp_path, cls
         time.sleep(0.05)
         return 2
 
-    script = [stubborn, on, 3] if cls is Async else [stuck, on_blocking, 3]
-    made, done = run(tmp_path, cls, script, [write(1), write(2), write(3)], timeout_s=0.15)
+    script = [stubborn, on, 3] if cls is AsyncClient else [stuck, on_blocking, 3]
+    made, done = run_ops(tmp_path, cls, script, [write(1), write(2), write(3)], timeout_s=0.15)
     assert [(p, type_, value) for p, type_, value, _ in done] == [(0, "info", 1), (1, "ok", 2), (1, "ok", 3)]
     assert [client.opened for client in made] == [1, 1]  # the late failure did not close the client that the next op uses
     assert [client.closed for client in made] == [1, 1]
 
 
-@BOTH
+@BOTH_CLIENT_KINDS
 def test_an_op_whose_client_never_opened_certainly_had_no_effect(tmp_path, cls):
     sent, opens = [], []
 
@@ -233,27 +233,27 @@ def test_an_op_whose_client_never_opened_certainly_had_no_effect(tmp_path, cls):
             return value if self.blocking else asyncio.sleep(0, value)
 
     ops = [write(1), gen.sleep(0.3), write(2)]
-    made, done = run(tmp_path, Hanging, [], ops, timeout_s=0.1)
+    made, done = run_ops(tmp_path, Hanging, [], ops, timeout_s=0.1)
     assert done == [(0, "fail", 1, "no-client: timeout"), (0, "ok", 2, None)]
     assert sent == [2]  # the first op is not sent even when its connection opens late
     assert [client.closed for client in made] == [1, 1]
 
 
-def test_a_close_that_hangs_holds_nobody_up(tmp_path):
-    class Hanging(Blocking):
+def test_hanging_close_does_not_block_run(tmp_path):
+    class Hanging(BlockingClient):
         def close(self):
             time.sleep(60)
 
     began = time.monotonic()
-    _, done = run(tmp_path, Hanging, [RuntimeError("x"), 2], [write(1), write(2)])
+    _, done = run_ops(tmp_path, Hanging, [RuntimeError("x"), 2], [write(1), write(2)])
     assert [type_ for _, type_, _, _ in done] == ["info", "ok"]
     assert time.monotonic() - began < 4
 
 
-def test_a_close_that_fails_is_nobodys_business(tmp_path):
-    class Failing(Async):
+def test_failing_close_is_ignored(tmp_path):
+    class Failing(AsyncClient):
         async def close(self):
             raise RuntimeError("no")
 
-    _, done = run(tmp_path, Failing, [RuntimeError("x"), 2], [write(1), write(2)])
+    _, done = run_ops(tmp_path, Failing, [RuntimeError("x"), 2], [write(1), write(2)])
     assert [type_ for _, type_, _, _ in done] == ["info", "ok"]

@@ -6,24 +6,24 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.cli import run_command
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.experiments.matrix import rows_of
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find
-from splitbrain.harness.setup import make_target
+from splitbrain.harness.experiments.matrix import read_matrix_rows
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.resolve import make_target
 
-TOP = Path(__file__).parents[2]
+REPO_ROOT = Path(__file__).parents[2]
 COMMAND = re.compile(r"^(splitbrain run quorum_store .*?)# (valid|invalid)", re.MULTILINE | re.DOTALL)
 COMMANDS = [
     pytest.param(command.replace("\\\n", " "), end, id=f"{page.stem}-{end}")
-    for page in sorted((TOP / "docs" / "patterns").glob("*.md"))
+    for page in sorted((REPO_ROOT / "docs" / "patterns").glob("*.md"))
     for block in re.findall(r"^```\w*\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
     for command, end in COMMAND.findall(block)
 ]
 
 
-def meaning(plan):
+def normalize_plan(plan):
     """Return the settings that a run depends on, normalized so that different spellings compare equal."""
     target, workload = make_target(plan), find("workloads", plan.workload)
     return {
@@ -39,24 +39,24 @@ def meaning(plan):
 @pytest.fixture(scope="module")
 def sides():
     return [
-        (side, meaning(row.build_plan(side, 1, "store", "local")))
-        for row in rows_of(TOP / "targets/quorum_store/matrix")
+        (side, normalize_plan(row.build_plan(side, 1, "store", "local")))
+        for row in read_matrix_rows(REPO_ROOT / "targets/quorum_store/matrix")
         for side in ("off", "on")
     ]
 
 
 @pytest.mark.parametrize(("command", "end"), COMMANDS)
-def test_a_pages_command_is_a_side_of_a_row(command, end, sides, monkeypatch):
+def test_documented_command_matches_a_matrix_side(command, end, sides, monkeypatch):
     plans = []
     monkeypatch.setattr(
         run_command, "run_command", lambda given, explicit: plans.append(run_command.plan_from_options(given, explicit)) or 0
     )
     with pytest.raises(SystemExit):
         app(shlex.split(command)[1:])
-    same = {side for side, meant in sides if meant == meaning(plans[0])}
-    assert same, meaning(plans[0])
+    same = {side for side, meant in sides if meant == normalize_plan(plans[0])}
+    assert same, normalize_plan(plans[0])
     assert ("on" if end == "valid" else "off") in same
 
 
-def test_every_page_has_both():
+def test_pattern_pages_have_enough_commands():
     assert len(COMMANDS) >= 40

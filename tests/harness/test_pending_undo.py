@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.planes.undo import PendingUndo
+from splitbrain.harness.clusters.backends.undo import PendingUndo
 
 
 async def test_a_cancelled_undo_is_retried():

@@ -6,13 +6,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.cli.options import key_values
-from splitbrain.harness.cli.run_command import plan_from_options
-from splitbrain.harness.env_options import resolve_secrets
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import Option, read_options
+from splitbrain.harness.cli.options import parse_key_values
+from splitbrain.harness.cli.commands.run_command import plan_from_options
+from splitbrain.harness.core.env_options import resolve_secrets
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import Option, read_options
 from splitbrain.harness.store.plan import Plan, locate_files, plan_from_mapping, read_plan, write_plan
-from splitbrain.harness.store.runs import new_run, run_folder
+from splitbrain.harness.store.runs import create_run_folder, find_stored_run
 
 DECLARED = {
     "mode": Option("lww", "which", ("lww", "abd")),
@@ -22,7 +22,7 @@ DECLARED = {
 }
 
 
-def given(**changed):
+def make_options(**changed):
     base = {
         "target": "etcd", "cluster": "local", "nodes": 3, "workload": "", "nemesis": "", "schedule": "", "interval": 10.0, "rate": 200.0,
         "concurrency": "2n", "time_limit": 30.0, "healthy": 5.0, "op_timeout": 2.0, "seed": 7, "consistency": "", "option": [],
@@ -46,13 +46,13 @@ def test_options_are_read_by_the_type_of_their_default():
         ({"fsync": "perhaps"}, "option fsync='perhaps'"),
     ],
 )
-def test_a_wrong_option_says_what_would_be_right(options, says):
+def test_invalid_option_error_names_the_valid_values(options, says):
     with pytest.raises(UsageError) as error:
         read_options(DECLARED, options, "target x")
     assert says in str(error.value) and "Way out:" in str(error.value)
 
 
-def test_a_plan_survives_its_file(tmp_path):
+def test_plan_round_trips_through_its_file(tmp_path):
     plan = Plan(target="etcd", nemesis=["partition"], target_options={"version": "3.5.1"}, seed=7, time_limit=12.5)
     write_plan(plan, tmp_path / "plan.toml")
     assert read_plan(tmp_path / "plan.toml") == plan
@@ -73,32 +73,32 @@ def test_a_plan_keeps_the_name_of_a_secret_and_not_the_secret(tmp_path, monkeypa
     ("text", "says"),
     [("target = ", "is not TOML"), ('target = "x"\nnods = 3', "nods"), ('target = "x"\nnodes = "three"', "nodes"), ("nodes = 3", "target")],
 )
-def test_a_wrong_plan_file_says_which_key(tmp_path, text, says):
+def test_invalid_plan_file_error_names_the_key(tmp_path, text, says):
     (tmp_path / "plan.toml").write_text(text)
     with pytest.raises(UsageError) as error:
         read_plan(tmp_path / "plan.toml")
     assert says in str(error.value)
 
 
-def test_options_given_beside_a_plan_file_win(tmp_path):
+def test_explicit_options_override_the_plan_file(tmp_path):
     write_plan(Plan(target="etcd", rate=50, target_options={"version": "3.5.1"}, seed=3), tmp_path / "p.toml")
-    changed = given(target=str(tmp_path / "p.toml"), time_limit=9.0, option=["reads=serializable"])
+    changed = make_options(target=str(tmp_path / "p.toml"), time_limit=9.0, option=["reads=serializable"])
     plan = plan_from_options(changed, {"target", "time_limit", "option"})
     assert (plan.target, plan.rate, plan.time_limit, plan.seed) == ("etcd", 50, 9.0, 3)
     assert plan.target_options == {"version": "3.5.1", "reads": "serializable"}
 
 
-def test_the_seed_is_drawn_if_it_is_not_given():
-    assert plan_from_options(given(seed=0), set()).seed > 0
+def test_seed_is_random_if_not_given():
+    assert plan_from_options(make_options(seed=0), set()).seed > 0
 
 
-NO_NUMBERS = [math.nan, math.inf, -math.inf, -1.0]
+INVALID_NUMBERS = [math.nan, math.inf, -math.inf, -1.0]
 
 
 @pytest.mark.parametrize(
     "wrong",
     [
-        *({name: value} for name in ("rate", "time_limit", "healthy", "op_timeout", "interval", "timeout") for value in NO_NUMBERS),
+        *({name: value} for name in ("rate", "time_limit", "healthy", "op_timeout", "interval", "timeout") for value in INVALID_NUMBERS),
         *({name: value} for name in ("nodes", "memory") for value in (0, -1)),
         *({name: 0.0} for name in ("rate", "time_limit", "op_timeout", "interval")),
         {"seed": -1},
@@ -107,9 +107,9 @@ NO_NUMBERS = [math.nan, math.inf, -math.inf, -1.0]
     ],
     ids=str,
 )
-def test_numbers_and_choices_that_no_run_can_have(wrong):
+def test_invalid_numbers_and_conflicting_options_are_refused(wrong):
     with pytest.raises(UsageError) as error:
-        plan_from_options(given(**wrong), set(wrong))
+        plan_from_options(make_options(**wrong), set(wrong))
     assert "Way out:" in str(error.value)
     (name,) = {name for name in wrong if name != "schedule"}
     assert {"option": "-o"}.get(name, "--" + name.replace("_", "-")) in str(error.value)
@@ -123,15 +123,15 @@ def test_concurrency_counts_nodes():
         Plan(target="x", concurrency="many").threads(3)
 
 
-def test_a_file_of_the_latest_run_is_still_that_runs_when_the_next_one_has_begun(tmp_path, monkeypatch):
-    first = new_run(tmp_path / "store", Plan(target="etcd"), "r1")
+def test_paths_through_latest_are_resolved_before_the_next_run_starts(tmp_path, monkeypatch):
+    first = create_run_folder(tmp_path / "store", Plan(target="etcd"), "r1")
     (first / "schedule.toml").write_text("")
     (first / "my.py").write_text("")
     monkeypatch.chdir(tmp_path)
     latest = "store/latest/schedule.toml"
-    plan = plan_from_options(given(target="store/latest/my.py:Mine", schedule=latest), set())
-    shown = run_folder(tmp_path / "store", "latest")
-    new_run(tmp_path / "store", plan, "r2")
+    plan = plan_from_options(make_options(target="store/latest/my.py:Mine", schedule=latest), set())
+    shown = find_stored_run(tmp_path / "store", "latest")
+    create_run_folder(tmp_path / "store", plan, "r2")
     assert (plan.schedule, plan.target, shown) == (f"{first}/schedule.toml", f"{first}/my.py:Mine", first)
     assert not Path(latest).exists()
 
@@ -159,16 +159,16 @@ def test_an_option_given_twice_says_which_value_counts(command, says, capsys):
     assert says in capsys.readouterr().err
 
 
-def test_a_list_may_be_given_once_for_each():
-    twice = given(nemesis=["kill", "pause,clock"], containers=["a", "b,c"], ssh_hosts=[])
+def test_list_options_may_be_repeated():
+    twice = make_options(nemesis=["kill", "pause,clock"], containers=["a", "b,c"], ssh_hosts=[])
     plan = plan_from_options(twice, {"nemesis", "containers"})
     assert (plan.nemesis, plan.containers) == (["kill", "pause", "clock"], ["a", "b", "c"])
-    plan = plan_from_options(given(ssh_hosts=["db1,db2", "op@db3"]), {"ssh_hosts"})
+    plan = plan_from_options(make_options(ssh_hosts=["db1,db2", "op@db3"]), {"ssh_hosts"})
     assert (plan.ssh_hosts, plan.nodes) == (["db1", "db2", "op@db3"], 3)
 
 
 def test_key_values_keep_equals_signs_in_the_value():
-    assert key_values(["a=b=c"], "-o") == {"a": "b=c"}
+    assert parse_key_values(["a=b=c"], "-o") == {"a": "b=c"}
 
 
 def test_unknown_keys_of_a_mapping_are_refused():
@@ -176,16 +176,16 @@ def test_unknown_keys_of_a_mapping_are_refused():
         plan_from_mapping({"target": "x", "oops": 1}, "plan.toml")
 
 
-def test_a_stored_run_is_repeated_by_its_folder_with_its_faults_as_they_happened(tmp_path, monkeypatch):
-    from splitbrain.harness.cli import run_command
+def test_run_folder_is_replayed_with_its_recorded_faults(tmp_path, monkeypatch):
+    from splitbrain.harness.cli.commands import run_command
 
-    folder = new_run(tmp_path / "store", Plan(target="etcd", seed=3, nemesis=["kill"]), "r1")
+    folder = create_run_folder(tmp_path / "store", Plan(target="etcd", seed=3, nemesis=["kill"]), "r1")
     made = []
     monkeypatch.setattr(run_command, "run_and_report", lambda plan, quiet, as_json, allowed, *_: made.append((plan, allowed)) or 0)
     more = {"allow_commands": False, "details": False, "junit": None}
     for explicit in (set(), {"nemesis"}):
         (folder / "schedule.toml").write_text('[[line]]\nfault = "kill"\n')
-        run_command.run_command(given(target=str(folder), nemesis=["pause"], **more), {"target", *explicit})
+        run_command.run_command(make_options(target=str(folder), nemesis=["pause"], **more), {"target", *explicit})
     (again, allowed), (other, _) = made
     assert (again.target, again.seed, again.nemesis, again.schedule, allowed) == ("etcd", 3, [], str(folder / "schedule.toml"), False)
     assert (other.nemesis, other.schedule) == (["pause"], "")

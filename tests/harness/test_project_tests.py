@@ -14,10 +14,10 @@ import pytest
 import splitbrain as sb
 from splitbrain.__main__ import guarded
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.testing.compose import Projects
-from testkit.harness.stored_runs import stored
-from tests.harness.junit_rules import broken_rules
-from tests.harness.runs import folder_of, phases, until_phase
+from splitbrain.harness.testing.compose import ComposeProjects
+from testkit.harness.stored_runs import write_stored_run
+from tests.harness.junit_rules import find_violations
+from tests.harness.runs import find_only_run, read_phases, wait_for_phase
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -79,7 +79,7 @@ def test_a_failing_test_shows_the_verdict_and_how_to_see_it_again(tmp_path):
     assert "<failure " in (tmp_path / "False.xml").read_text() and "<failure " not in (tmp_path / "True.xml").read_text()
 
 
-def ops(*reads):
+def make_set_history(*reads):
     """Return a history in which an element is added and acknowledged, followed by reads with these results."""
     rows = [("invoke", "add", 1), ("ok", "add", 1)]
     for read in reads:
@@ -87,32 +87,32 @@ def ops(*reads):
     return [{"process": 0, "type": type_, "f": f, "value": value} for type_, f, value in rows]
 
 
-def test_histories_are_judged_from_python():
-    assert sb.check(ops([1])).valid
-    lost = sb.check([sb.Op(index, index, 0, op["type"], op["f"], op["value"]) for index, op in enumerate(ops([], []))])
+def test_histories_are_checked_from_python():
+    assert sb.check(make_set_history([1])).valid
+    lost = sb.check([sb.Op(index, index, 0, op["type"], op["f"], op["value"]) for index, op in enumerate(make_set_history([], []))])
     assert not lost.valid and not lost.unknown and "acknowledged add" in str(lost) and lost.results.broken == ["lost-write"]
-    nothing = sb.check(ops())
-    assert nothing.unknown and not nothing.valid and sb.check(ops(), allow_unknown=True).valid
+    nothing = sb.check(make_set_history())
+    assert nothing.unknown and not nothing.valid and sb.check(make_set_history(), allow_unknown=True).valid
     assert repr(nothing).startswith("<UNKNOWN: ") and nothing.results.reason[:20] in repr(nothing)
     with pytest.raises(sb.UsageError, match="the history"):
         sb.check([{"process": 0, "type": "invoke", "f": "acquire"}, {"process": 0, "type": "ok", "f": "acquire"}])
 
 
-def test_a_run_that_cannot_begin_is_an_error_with_a_way_out(tmp_path):
+def test_run_that_cannot_start_raises_setup_error_with_a_hint(tmp_path):
     with pytest.raises(sb.SetupError, match="Way out"):
         sb.run("nosuch", store=tmp_path / "store", time_limit=1)
     with pytest.raises(sb.SetupError, match="No such option"):
         sb.run("quorum_store", timelimit=1)
 
 
-def test_ci_servers_are_told(tmp_path, monkeypatch, capsys):
-    good, bad = tmp_path / "good.jsonl", stored(tmp_path / "20260101T000000-x-abcdef", 400)
-    good.write_text("".join(json.dumps(op) + "\n" for op in ops([1])))
+def test_junit_and_github_reports_are_written(tmp_path, monkeypatch, capsys):
+    good, bad = tmp_path / "good.jsonl", write_stored_run(tmp_path / "20260101T000000-x-abcdef", 400)
+    good.write_text("".join(json.dumps(op) + "\n" for op in make_set_history([1])))
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     paths = [str(good), str(bad), str(tmp_path / "no")]
     assert guarded(["check", *paths, "--junit", str(tmp_path / "junit.xml")]) == 254
-    assert not broken_rules(tmp_path / "junit.xml")
+    assert not find_violations(tmp_path / "junit.xml")
     (suite,) = ElementTree.parse(tmp_path / "junit.xml").getroot()
     assert (suite.get("tests"), suite.get("failures"), suite.get("errors")) == ("3", "1", "1")
     assert [[child.tag for child in case] for case in suite] == [["system-out"], ["failure"], ["error"]]
@@ -124,11 +124,11 @@ def test_ci_servers_are_told(tmp_path, monkeypatch, capsys):
     assert all(line.startswith("{") for line in capsys.readouterr().out.splitlines())
 
 
-def test_a_run_without_a_verdict_is_told_too(tmp_path, monkeypatch, capsys):
+def test_run_without_a_verdict_is_reported_to_ci(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     asked = ["run", "nosuch.py", "--workload", "set", "--nemesis", "kill,pause", "--store", str(tmp_path / "store")]
     assert guarded([*asked, "--junit", str(tmp_path / "junit.xml")]) == 254
-    assert not broken_rules(tmp_path / "junit.xml")
+    assert not find_violations(tmp_path / "junit.xml")
     (case,) = ElementTree.parse(tmp_path / "junit.xml").getroot()[0]
     assert case.get("name") == "nosuch.py set (kill, pause)"
     assert "nosuch.py" in case[0].get("message") and "Way out" in case[0].text
@@ -137,9 +137,9 @@ def test_a_run_without_a_verdict_is_told_too(tmp_path, monkeypatch, capsys):
 
 def test_names_that_xml_cannot_write_are_escaped(tmp_path):
     path = tmp_path / os.fsdecode(b"a\x1b[31m\x00\xff<&>\xf0\x9f\x90\x98.jsonl".replace(b"\x00", b"\x07"))
-    path.write_text("".join(json.dumps(op) + "\n" for op in ops([])))
+    path.write_text("".join(json.dumps(op) + "\n" for op in make_set_history([])))
     assert guarded(["check", str(path), str(tmp_path / "\x1b"), "--junit", str(tmp_path / "junit.xml")]) == 254
-    assert not broken_rules(tmp_path / "junit.xml")
+    assert not find_violations(tmp_path / "junit.xml")
     names = [case.get("name") for case in ElementTree.parse(tmp_path / "junit.xml").getroot()[0]]
     assert names == [f"{tmp_path}/a\\x1b[31m\\x07\\udcff<&>\U0001f418.jsonl", f"{tmp_path}/\\x1b"]
 
@@ -148,12 +148,12 @@ class TooLong(Exception):
     pass
 
 
-def test_what_interrupts_a_test_interrupts_its_run_which_heals(tmp_path):
+def test_interrupting_a_test_interrupts_and_heals_its_run(tmp_path):
     def end(*_):
         raise TooLong
 
     def later():
-        until_phase(tmp_path / "store", "fault")
+        wait_for_phase(tmp_path / "store", "fault")
         os.kill(os.getpid(), signal.SIGUSR1)
 
     (tmp_path / "forgetful.py").write_text(FORGETFUL)
@@ -164,8 +164,8 @@ def test_what_interrupts_a_test_interrupts_its_run_which_heals(tmp_path):
             sb.run(tmp_path / "forgetful.py", nodes=1, healthy=0.5, time_limit=60, store=tmp_path / "store")
     finally:
         signal.signal(signal.SIGUSR1, before)
-    events = read_events(folder_of(tmp_path / "store") / "events.jsonl")
-    assert "interrupted" in {event["event"] for event in events} and phases(folder_of(tmp_path / "store"))[-1] == "end"
+    events = read_events(find_only_run(tmp_path / "store") / "events.jsonl")
+    assert "interrupted" in {event["event"] for event in events} and read_phases(find_only_run(tmp_path / "store"))[-1] == "end"
 
 
 DOCKER = """#!/bin/sh
@@ -175,7 +175,7 @@ case "$*" in *"$REFUSED"*) echo "no space left"; exit 1;; esac
 
 
 @pytest.mark.parametrize(("refused", "error"), [("none", ""), ("--detach", "did not come up: no space left"), ("down", "not taken down")])
-def test_a_compose_project_comes_up_once_and_goes(tmp_path, monkeypatch, refused, error):
+def test_compose_project_is_started_once_and_removed(tmp_path, monkeypatch, refused, error):
     (tmp_path / "docker").write_text(DOCKER)
     (tmp_path / "docker").chmod(0o755)
     (tmp_path / "compose.yaml").touch()
@@ -183,7 +183,7 @@ def test_a_compose_project_comes_up_once_and_goes(tmp_path, monkeypatch, refused
     monkeypatch.setenv("REFUSED", refused)
     monkeypatch.setattr("splitbrain.harness.testing.compose._await_project", lambda name: "")
     monkeypatch.chdir(tmp_path)
-    projects = Projects()
+    projects = ComposeProjects()
     with pytest.raises(sb.SetupError, match=error) if error else contextlib.nullcontext():
         assert projects.up("compose.yaml") == projects.up(tmp_path / "compose.yaml")
         projects.down()

@@ -5,14 +5,14 @@ import json
 import pytest
 
 from splitbrain.checkers.bank import Bank
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.edn import EdnError, forms, plain_to_json
-from splitbrain.harness.history.formats import recognise
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
+from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.txn_columns import read_txn_columns
-from splitbrain.harness.judge.infer import infer_model
-from tests.harness.history_samples import ARRAY, JSONL, LINE, LOOSE, PLAIN_EDN, RECORDS, STALE, WANTED, lines, rows, stored
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.check.infer import infer_model
+from tests.harness.history_samples import ARRAY, JSONL, LINE, LOOSE, PLAIN_EDN, RECORDS, STALE, EXPECTED_OPS, to_json_lines, to_rows, write_history_file
 
 
 @pytest.mark.parametrize(
@@ -28,33 +28,33 @@ from tests.harness.history_samples import ARRAY, JSONL, LINE, LOOSE, PLAIN_EDN, 
     ids=["jsonl", "plain edn", "records", "array", "loose jsonl", "ours"],
 )
 def test_the_same_operations_from_every_format(tmp_path, text, format):
-    path = stored(tmp_path, text)
-    assert recognise(path.read_bytes()) == format
+    path = write_history_file(tmp_path, text)
+    assert detect_format(path.read_bytes()) == format
     history = read_history(path)
-    assert rows(history) == WANTED
+    assert to_rows(history) == EXPECTED_OPS
     assert [type(op.process) for op in history.ops] == [int, int, int, int, str, int, int]
-    assert rows(read_history(path, format)) == WANTED
+    assert to_rows(read_history(path, format)) == EXPECTED_OPS
     assert infer_model(history) == "list-append"
-    assert rows(read_history(stored(tmp_path, b"\xef\xbb\xbf" + text.encode()))) == WANTED  # with a byte order mark
-    assert rows(read_history(stored(tmp_path, text.replace("\n", "\r\n")))) == WANTED
+    assert to_rows(read_history(write_history_file(tmp_path, b"\xef\xbb\xbf" + text.encode()))) == EXPECTED_OPS  # with a byte order mark
+    assert to_rows(read_history(write_history_file(tmp_path, text.replace("\n", "\r\n")))) == EXPECTED_OPS
 
 
-def test_only_the_plainest_edn_is_rewritten():
-    assert plain_to_json(PLAIN_EDN.encode()) is not None
+def test_only_simple_edn_is_rewritten_as_json():
+    assert rewrite_as_json(PLAIN_EDN.encode()) is not None
     mixed = (
         "{:time 1, :process 0, :type :ok, :f :txn}\n{:type :ok, :process 1, :time 2, :f :w}\n{:f :txn, :type :ok, :time 3, :process 2}\n"
     )
     for text in (PLAIN_EDN, mixed):  # in `mixed`, one fragment contains another
-        assert [json.loads(line) for line in plain_to_json(text.encode()).splitlines()] == [value for _, value in forms(text.encode())]
-    assert plain_to_json(RECORDS.encode()) is None
-    assert plain_to_json(b'{:f :read, :value "a"}') == b'{"f":"read","value":"a"}'
-    assert plain_to_json(b'{:f :read, :value "a b"}') is None and plain_to_json(b'{:f :read, :value "a\\n"}') is None
+        assert [json.loads(line) for line in rewrite_as_json(text.encode()).splitlines()] == [value for _, value in parse_forms(text.encode())]
+    assert rewrite_as_json(RECORDS.encode()) is None
+    assert rewrite_as_json(b'{:f :read, :value "a"}') == b'{"f":"read","value":"a"}'
+    assert rewrite_as_json(b'{:f :read, :value "a b"}') is None and rewrite_as_json(b'{:f :read, :value "a\\n"}') is None
 
 
-def test_plain_edn_with_keywords_that_no_sample_shows(tmp_path):
+def test_edn_with_keywords_missing_from_sample_is_read(tmp_path):
     head = "".join(f"{{:type :invoke, :process {n}, :f :txn, :value [[:r 1 nil]]}}\n" for n in range(8000))
     rare = "{:type :invoke, :process 9000, :f :txn, :value [[:rarely :nil nil] [:r :w nil]]}\n"
-    path = stored(tmp_path, head[: len(head) // 3 // 60 * 60] and head + rare + head.replace(":process ", ":process 1"))
+    path = write_history_file(tmp_path, head[: len(head) // 3 // 60 * 60] and head + rare + head.replace(":process ", ":process 1"))
     history = read_history(path)
     assert history.ops[8000].value == [["rarely", "nil", None], ["r", "w", None]]
     assert len(history) == 16001
@@ -65,14 +65,14 @@ def test_keys_outside_of_the_value(tmp_path):
     kv = line + line.replace(":invoke", ":ok")
     plain = "{:process 0, :type :invoke, :f :write, :key 4, :value 7}\n{:process 0, :type :info, :f :write, :key 4, :value nil}\n"
     dense = '{"index":0,"time":0,"process":0,"type":"invoke","f":"write","key":4,"value":7}\n'
-    assert [op.value for op in read_history(stored(tmp_path, kv)).ops] == [{"key": "0", "value": "x 0 0 y"}] * 2
-    assert [op.value for op in read_history(stored(tmp_path, plain)).ops] == [{"key": 4, "value": 7}] * 2
-    assert [op.value for op in read_history(stored(tmp_path, dense)).ops] == [{"key": 4, "value": 7}]
+    assert [op.value for op in read_history(write_history_file(tmp_path, kv)).ops] == [{"key": "0", "value": "x 0 0 y"}] * 2
+    assert [op.value for op in read_history(write_history_file(tmp_path, plain)).ops] == [{"key": 4, "value": 7}] * 2
+    assert [op.value for op in read_history(write_history_file(tmp_path, dense)).ops] == [{"key": 4, "value": 7}]
 
 
-def test_a_key_without_a_value_of_its_own_keeps_it_when_the_completion_has_one(tmp_path):
+def test_key_field_is_kept_with_null_value(tmp_path):
     text = '{"process":0,"type":"invoke","f":"read","key":"k","value":null}\n{"process":0,"type":"ok","f":"read","key":"k","value":3}\n'
-    assert [op.value for op in read_history(stored(tmp_path, text)).ops] == [{"key": "k", "value": None}, {"key": "k", "value": 3}]
+    assert [op.value for op in read_history(write_history_file(tmp_path, text)).ops] == [{"key": "k", "value": None}, {"key": "k", "value": 3}]
 
 
 def test_porcupines_log(tmp_path):
@@ -86,8 +86,8 @@ def test_porcupines_log(tmp_path):
         "INFO  jepsen.util - 1\t:invoke\t:write\t2\n"
         "INFO  jepsen.util - 1\t:fail\t:write\t2\n"
     )
-    assert recognise(text.encode()) == "porcupine"
-    assert [row[2:] for row in rows(read_history(stored(tmp_path, text)))] == [
+    assert detect_format(text.encode()) == "porcupine"
+    assert [row[2:] for row in to_rows(read_history(write_history_file(tmp_path, text)))] == [
         (3, "invoke", "read", None),
         (":nemesis", "info", "start-partition", ["n1", "n2"]),
         (3, "ok", "read", 4),
@@ -97,13 +97,13 @@ def test_porcupines_log(tmp_path):
         (1, "fail", "write", 2),
     ]
     with pytest.raises(HistoryError, match="line 2: not an operation"):
-        read_history(stored(tmp_path, text.replace("3\t:invoke\t:read", "3\tinvoke\tread")))
+        read_history(write_history_file(tmp_path, text.replace("3\t:invoke\t:read", "3\tinvoke\tread")))
 
 
 def test_completions_that_follow_their_invocations_need_no_process(tmp_path):
     append = "{:type :invoke, :value [[:append 1 2]]}\n"
     text = "{:type :invoke, :value [[:r 1 nil]]}\n{:type :ok, :value [[:r 1 [2]]]}\n" + append + append.replace("invoke", "ok")
-    assert [(op.process, op.type, op.f) for op in read_history(stored(tmp_path, text)).ops] == [
+    assert [(op.process, op.type, op.f) for op in read_history(write_history_file(tmp_path, text)).ops] == [
         (0, "invoke", "txn"),
         (0, "ok", "txn"),
         (1, "invoke", "txn"),
@@ -111,7 +111,7 @@ def test_completions_that_follow_their_invocations_need_no_process(tmp_path):
     ]
 
 
-BAD = {
+INVALID_FILES = {
     "empty": ("", "is empty"),
     "blank": (" \n\n", "is empty"),
     "prose": ("Dear reader,\nthis is no history.\n", "operation 0"),
@@ -143,42 +143,42 @@ BAD = {
 }
 
 
-@pytest.mark.parametrize("name", BAD)
-def test_what_is_no_history_is_said_in_a_sentence(tmp_path, name):
-    text, says = BAD[name]
-    path = stored(tmp_path, text)
+@pytest.mark.parametrize("name", INVALID_FILES)
+def test_invalid_file_gives_one_line_error(tmp_path, name):
+    text, says = INVALID_FILES[name]
+    path = write_history_file(tmp_path, text)
     with pytest.raises(HistoryError, match=says) as caught:
         read_history(path)
     assert str(path) in caught.value.seen and caught.value.way_out
     assert "\n" not in caught.value.seen and len(caught.value.seen) < 400
 
 
-def test_what_cannot_be_opened(tmp_path):
+def test_unreadable_path_or_unknown_format_is_rejected(tmp_path):
     for path in (tmp_path / "missing", tmp_path, tmp_path / ("x" * 300)):
         with pytest.raises(HistoryError, match=r"cannot be read|is a folder without a history.jsonl"):
             read_history(path)
     with pytest.raises(HistoryError, match="there is no format 'xml'"):
-        read_history(stored(tmp_path, LINE), "xml")
+        read_history(write_history_file(tmp_path, LINE), "xml")
 
 
 @pytest.mark.parametrize("format", ["jsonl", "json", "edn", "porcupine"])
-def test_a_wrong_format_by_hand_is_a_sentence_too(tmp_path, format):
+def test_wrong_explicit_format_gives_one_line_error(tmp_path, format):
     for text in (JSONL, ARRAY, PLAIN_EDN, "INFO  jepsen.util - 3\t:invoke\t:read\tnil\n"):
-        path = stored(tmp_path, text)
-        if recognise(path.read_bytes()) == format or (format == "edn" and text == ARRAY):
+        path = write_history_file(tmp_path, text)
+        if detect_format(path.read_bytes()) == format or (format == "edn" and text == ARRAY):
             continue  # JSON without colons would be EDN: commas are blanks there
         with pytest.raises(HistoryError) as caught:
             read_history(path, format)
         assert caught.value.way_out and "\n" not in caught.value.seen
 
 
-def test_huge_times_are_no_times(tmp_path):
+def test_out_of_range_time_becomes_zero(tmp_path):
     text = LINE.replace("}", ',"time":1e300}') + LINE.replace("}", ',"time":12}')
-    assert [op.time for op in read_history(stored(tmp_path, text)).ops] == [0, 12]
+    assert [op.time for op in read_history(write_history_file(tmp_path, text)).ops] == [0, 12]
 
 
 def test_edn_forms():
-    assert [value for _, value in forms(rb'#{1 2} {:a/b nil, [1] true} "q\"\n\\" \a -1.5e3 7N 2.50M foo #_ gone #inst "2020" ()')] == [
+    assert [value for _, value in parse_forms(rb'#{1 2} {:a/b nil, [1] true} "q\"\n\\" \a -1.5e3 7N 2.50M foo #_ gone #inst "2020" ()')] == [
         [1, 2],
         {"a/b": None, "[1]": True},
         'q"\n\\',
@@ -191,10 +191,10 @@ def test_edn_forms():
         [],
     ]
     with pytest.raises(EdnError):
-        forms(b"{")
+        parse_forms(b"{")
 
 
-def test_what_jepsen_writes_beside_the_value_is_kept(tmp_path):
+def test_extra_jepsen_fields_are_kept_in_ext(tmp_path):
     edn = tmp_path / "chain.edn"
     edn.write_text(
         "{:index 0, :type :invoke, :f :write, :value 1, :process 0, :time 0, :link :init}\n"
@@ -206,25 +206,25 @@ def test_what_jepsen_writes_beside_the_value_is_kept(tmp_path):
     assert read_history(lines).ops[0].ext == {"rebalance-log": [{"keys": [1]}], "seek-to-beginning?": True}
 
 
-def test_names_in_maps_of_edn_are_strings_as_those_of_json_are():
-    (_, value), *_ = forms(b'{0 5, "b" 1, :c 2, true 3, nil 4, 1.5 6, [1] 7}')
+def test_edn_map_keys_become_strings():
+    (_, value), *_ = parse_forms(b'{0 5, "b" 1, :c 2, true 3, nil 4, 1.5 6, [1] 7}')
     assert value == {"0": 5, "b": 1, "c": 2, "true": 3, "null": 4, "1.5": 6, "[1]": 7}
     for twice in (b'{1 5, "1" 6}', b"{:a 1, :a 2}"):
         with pytest.raises(EdnError, match="twice"):
-            forms(twice)
+            parse_forms(twice)
 
 
-def test_a_bank_of_numbered_accounts_in_edn_has_the_accounts_that_are_asked_for(tmp_path):
+def test_numeric_account_keys_in_edn_match_bank_options(tmp_path):
     reads = "{:process 0, :type :invoke, :f :read, :value nil}\n{:process 0, :type :ok, :f :read, :value {0 5, 1 5}}\n"
     (tmp_path / "bank.edn").write_text(reads)
     bank = Bank(total=10, accounts=[0, 1])
     assert bank.check(read_history(tmp_path / "bank.edn"), CheckContext()).valid is True
 
 
-def test_escapes_in_strings_of_edn_are_the_characters_that_they_stand_for():
-    assert forms(rb'"\u0041\n\ud83d\ude00"')[0][1] == "A\n\U0001f600"
+def test_edn_string_escapes_are_decoded():
+    assert parse_forms(rb'"\u0041\n\ud83d\ude00"')[0][1] == "A\n\U0001f600"
     with pytest.raises(EdnError, match="not UTF-8"):
-        forms(rb'"\ud83d"')
+        parse_forms(rb'"\ud83d"')
 
 
 @pytest.mark.parametrize("edn", [False, True], ids=["json", "edn"])
@@ -234,12 +234,12 @@ def test_a_client_whose_number_is_a_string_is_a_client(tmp_path, edn):
     if edn:
         line = '{:index %d, :time 0, :process "%d", :type :%s, :f :txn, :value [[:append "x" 1]]}\n'
     text = line % (0, 3, "invoke") + line % (1, 3, "ok")
-    assert [op.process for op in read_history(stored(tmp_path, text)).ops] == [3, 3]
+    assert [op.process for op in read_history(write_history_file(tmp_path, text)).ops] == [3, 3]
     with pytest.raises(HistoryError, match="operation 0: process 'client3'"):
-        read_history(stored(tmp_path, text.replace('"3"', '"client3"')))
+        read_history(write_history_file(tmp_path, text.replace('"3"', '"client3"')))
 
 
-def test_no_such_client_hides_in_a_large_file():
+def test_array_reader_does_not_take_quoted_client_for_nemesis():
     line = '{"index":%d,"time":0,"process":%s,"type":"%s","f":"txn","value":[["r","x",null]]}\n'
     usual = line % (0, 1, "invoke") + line % (1, 1, "ok")
     for process, regular in (('"nemesis"', True), ('"nemesis:1"', True), ('"2"', False), ('"client2"', False)):
@@ -250,43 +250,43 @@ def test_no_such_client_hides_in_a_large_file():
 def test_processes_in_quotes_are_clients_too(tmp_path):
     """With an index and a time in each line, the fast path must not take these ops for the nemesis's."""
     quoted = [(str(process), *rest) for process, *rest in STALE]
-    history = read_history(stored(tmp_path, lines(*quoted, index=range(4), time=range(4))))
+    history = read_history(write_history_file(tmp_path, to_json_lines(*quoted, index=range(4), time=range(4))))
     assert [op.process for op in history.ops] == [0, 0, 1, 1]
 
 
 @pytest.mark.parametrize("name", ["\u00b2", "client-1", "nemeses"])
-def test_only_the_nemesis_has_a_name(tmp_path, name):
+def test_process_names_other_than_nemesis_are_rejected(tmp_path, name):
     """An op under another name would be ignored, and a read of its write would look like an anomaly."""
     named = [(process or name, *rest) for process, *rest in STALE]
     for more in ({}, {"index": range(4), "time": range(4)}):
         with pytest.raises(HistoryError, match=f"operation 0: process '{name}'.*\n.*only allowed name is nemesis"):
-            read_history(stored(tmp_path, lines(*named, **more)))
+            read_history(write_history_file(tmp_path, to_json_lines(*named, **more)))
     named = [("nemesis:2", "info", "cut", None), (":nemesis", "info", "cut", None)]
-    assert [op.is_client for op in read_history(stored(tmp_path, lines(*named))).ops] == [False, False]
+    assert [op.is_client for op in read_history(write_history_file(tmp_path, to_json_lines(*named))).ops] == [False, False]
 
 
-def test_a_file_in_another_order_than_it_says_itself_is_refused(tmp_path):
+def test_order_contradicting_indices_or_times_is_rejected(tmp_path):
     """Two concatenated client logs: in file order the read is stale, but it ended before the write began."""
     with pytest.raises(HistoryError, match=r"operation 2: its index is 0, the previous one is 3.*\n.*sort it"):
-        read_history(stored(tmp_path, lines(*STALE, index=[2, 3, 0, 1])))
+        read_history(write_history_file(tmp_path, to_json_lines(*STALE, index=[2, 3, 0, 1])))
     with pytest.raises(HistoryError, match=r"operation 3 comes after 0, but by its times it ended long before"):
-        read_history(stored(tmp_path, lines(*STALE, time=[500, 600, 100, 200])))
+        read_history(write_history_file(tmp_path, to_json_lines(*STALE, time=[500, 600, 100, 200])))
 
 
 @pytest.mark.parametrize(
     "more", [{"index": [0, 0, 0, 0]}, {"index": [3, 5, 8, 9]}, {"time": [500, 600, 599, 620]}, {"time": [9, 9, 5, None]}]
 )
-def test_an_order_that_nothing_contradicts_is_believed(tmp_path, more):
+def test_uncontradicted_order_is_accepted(tmp_path, more):
     """The cases: equal indices, gaps in the indices, a line written slightly late, and a missing time."""
-    assert [op.index for op in read_history(stored(tmp_path, lines(*STALE, **more))).ops] == [0, 1, 2, 3]
+    assert [op.index for op in read_history(write_history_file(tmp_path, to_json_lines(*STALE, **more))).ops] == [0, 1, 2, 3]
 
 
 def test_times_with_fractions_are_seconds(tmp_path):
     """If they were taken for nanoseconds, a read that was seconds behind would meet any staleness bound."""
-    assert [op.time for op in read_history(stored(tmp_path, lines(*STALE, time=[0.5, 1.0, 2.0, 2.25]))).ops] == [
+    assert [op.time for op in read_history(write_history_file(tmp_path, to_json_lines(*STALE, time=[0.5, 1.0, 2.0, 2.25]))).ops] == [
         5 * 10**8,
         10**9,
         2 * 10**9,
         225 * 10**7,
     ]
-    assert [op.time for op in read_history(stored(tmp_path, lines(*STALE, time=[1.0, 2.0, 3.5, 4]))).ops] == [1, 2, 3, 4]
+    assert [op.time for op in read_history(write_history_file(tmp_path, to_json_lines(*STALE, time=[1.0, 2.0, 3.5, 4]))).ops] == [1, 2, 3, 4]

@@ -7,10 +7,10 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.history.edn import EdnError, forms, plain_to_json
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
 from splitbrain.harness.history.formats import jsonl
-from splitbrain.harness.op import INFO
-from tests.harness.fuzzing import EDN_TEXT, attempt
+from splitbrain.harness.core.op import INFO
+from tests.harness.fuzzing import EDN_TEXT, try_read
 from tests.harness.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
 
 LOG = "".join(f"INFO  jepsen.util - {n % 3}\t:{t}\t:write\t{n // 2}\n" for n in range(6) for t in [["invoke", "ok"][n // 3 % 2]])
@@ -39,8 +39,8 @@ LINES = {"jsonl", "loose", "plain", "log", "kv"}
 def test_truncation(name, at):
     data = TEXTS[name].encode()
     cut = data[: int(at * len(data))]
-    whole = attempt(data)
-    history = attempt(cut)
+    whole = try_read(data)
+    history = try_read(cut)
     if history is None:
         return
     shared = min(len(history), len(whole))
@@ -70,7 +70,7 @@ def test_mutation(name, changes):
             data[where : where + len(what)] = what
         else:
             del data[where : where + len(what)]
-    history = attempt(bytes(data))
+    history = try_read(bytes(data))
     if history is None or not history.ops:
         return
     if name in ("jsonl", "loose") and b"INFO" not in data:  # in EDN a change may make a comment; a JSON line is an operation or an error
@@ -93,7 +93,7 @@ def test_mutation(name, changes):
 @example(b"{:type :invoke, :process 0, :time 1e999}")
 @example(b"{:type :invoke, :process -1, :f [1]}")
 def test_garbage(data):
-    attempt(data)
+    try_read(data)
 
 
 @settings(max_examples=400, deadline=None)
@@ -101,7 +101,7 @@ def test_garbage(data):
 def test_edn_garbage(text):
     at = 0
     try:
-        at = max([start for start, _ in forms(text.encode())], default=0)
+        at = max([start for start, _ in parse_forms(text.encode())], default=0)
     except EdnError as error:
         at = error.offset
     assert 0 <= at <= len(text.encode())
@@ -133,31 +133,31 @@ def edn(value):
 
 @settings(max_examples=300, deadline=None)
 @given(OPS)
-def test_the_rewriting_and_the_parser_agree(ops):
+def test_json_rewrite_matches_edn_parser(ops):
     lines = [
         f"{{:index {i}, :type :{type_}, :process {process}, :f :{f}, :value {edn(value)}}}"
         for i, (process, type_, f, value) in enumerate(ops)
     ]
     data = "\n".join(lines).encode()
-    parsed = [value for _, value in forms(data)]
+    parsed = [value for _, value in parse_forms(data)]
     assert [op["value"] for op in parsed] == [value for _, _, _, value in ops]
-    rewritten = plain_to_json(data)
+    rewritten = rewrite_as_json(data)
     try:
         quick = parsed if rewritten is None else [json.loads(line) for line in rewritten.splitlines()]
     except ValueError:
         quick = parsed  # refused: the parser reads it
     assert quick == parsed
-    history = attempt(data)
+    history = try_read(data)
     assert [op.value for op in history.ops if op.type != INFO] == [value for _, type_, _, value in ops if type_ != "info"]
 
 
 @settings(max_examples=100, deadline=None)
 @given(OPS)
-def test_what_is_written_is_read(ops):
+def test_json_lines_round_trip(ops):
     lines = [
         msgspec.json.encode({"index": i, "time": i, "process": p, "type": t, "f": f, "value": v}) for i, (p, t, f, v) in enumerate(ops)
     ]
-    history = attempt(b"\n".join(lines))
+    history = try_read(b"\n".join(lines))
     assert [(op.process, op.type, op.f) for op in history.ops] == [op[:3] for op in ops]
     assert [op.value for op in history.ops if op.type != INFO] == [op[3] for op in ops if op[1] != "info"]
 
@@ -182,7 +182,7 @@ REGISTERS = b"".join(
         st.tuples(st.floats(0, 1), st.sampled_from([b"", b'"', b"}", b"{", b",", b"1", b"-", b"n", b"\n", b"\xff", b"\\", b" "]))
     ),
 )
-def test_the_reader_of_large_files_agrees_with_the_other(header, cut, changes):
+def test_array_reader_matches_general_reader(header, cut, changes):
     data = bytearray((b'{"splitbrain":1,"run":"r"}\n' if header else b"") + REGISTERS)
     for at, what in changes[:2]:
         where = int(at * (len(data) - 1))
@@ -190,7 +190,7 @@ def test_the_reader_of_large_files_agrees_with_the_other(header, cut, changes):
     found = []
     for least in (0, 1 << 60):
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(jsonl, "LARGE", least)
-            history = attempt(bytes(data[: max(1, int(cut * 1.5 * len(data)))]))
+            patch.setattr(jsonl, "MIN_COLUMN_BYTES", least)
+            history = try_read(bytes(data[: max(1, int(cut * 1.5 * len(data)))]))
         found.append(None if history is None else ([msgspec.to_builtins(op) for op in history.ops], history.header, history.notes))
     assert found[0] == found[1]

@@ -7,17 +7,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.edn import EdnError, forms
-from splitbrain.harness.history.edn_quick import values
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
-from splitbrain.harness.op import Op
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.core.op import Op
 from tests.harness.fuzzing import EDN_TEXT, PATH
-from tests.harness.history_samples import PLAIN_EDN, WANTED, rows, stored
+from tests.harness.history_samples import PLAIN_EDN, EXPECTED_OPS, to_rows, write_history_file
 
 PRINTED = """\
 0	:invoke	:cas	[1 2]
@@ -29,7 +29,7 @@ PRINTED = """\
 2	:fail	:write	"a b"	[:conflict "tab	and
 a line: x"]
 """
-SAID = [
+PRINTED_OPS = [
     (0, "invoke", "cas", [1, 2]),
     (":nemesis", "info", "start", {"n1": ["n2", "n3"]}),
     (1, "invoke", "read", None),
@@ -48,31 +48,31 @@ LOGS = {
 }  # fmt: skip
 
 
-def printed(history):
+def to_tuples(history):
     return [(op.process, op.type, op.f, op.value) for op in history.ops]
 
 
 def test_history_txt(tmp_path):
-    history = read_history(stored(tmp_path, PRINTED))
-    assert printed(history) == SAID
+    history = read_history(write_history_file(tmp_path, PRINTED))
+    assert to_tuples(history) == PRINTED_OPS
     assert [op.error for op in history.ops[4:]] == [":timeout", None, '[:conflict "tab\tand']
     with_blanks = PRINTED.replace("\t", "    ").replace("tab    and\na line", "")
-    assert printed(read_history(stored(tmp_path, with_blanks))) == SAID  # an editor made blanks of the tabs
-    assert printed(read_history(stored(tmp_path, PRINTED.replace("[1 2]", "[1\t2]")))) == SAID
+    assert to_tuples(read_history(write_history_file(tmp_path, with_blanks))) == PRINTED_OPS  # an editor made blanks of the tabs
+    assert to_tuples(read_history(write_history_file(tmp_path, PRINTED.replace("[1 2]", "[1\t2]")))) == PRINTED_OPS
     with pytest.raises(HistoryError, match="line 3: not an operation"):
-        read_history(stored(tmp_path, PRINTED.replace("1	:invoke", "1	:began")))
+        read_history(write_history_file(tmp_path, PRINTED.replace("1	:invoke", "1	:began")))
 
 
 @pytest.mark.parametrize("layout", LOGS)
-def test_logs_of_all_years(tmp_path, layout):
+def test_log_layouts_of_all_jepsen_versions_are_read(tmp_path, layout):
     before, other = LOGS[layout]
     text = other * 200 + "".join(before + line + "\n" for line in PRINTED.splitlines()[:-1]) + "a line: x]\n" + other
-    assert printed(read_history(stored(tmp_path, text))) == SAID
+    assert to_tuples(read_history(write_history_file(tmp_path, text))) == PRINTED_OPS
     cut = text[: text.index(':write\t"a b"\n') + 3]
-    torn = read_history(stored(tmp_path, cut))
-    assert printed(torn) == SAID[:5] and "incomplete" in torn.notes[0]
+    torn = read_history(write_history_file(tmp_path, cut))
+    assert to_tuples(torn) == PRINTED_OPS[:5] and "incomplete" in torn.notes[0]
     with pytest.raises(HistoryError, match="not an operation"):
-        read_history(stored(tmp_path, text.replace("0\t:ok", "0\tok")))
+        read_history(write_history_file(tmp_path, text.replace("0\t:ok", "0\tok")))
 
 
 def test_a_structured_log(tmp_path):
@@ -80,16 +80,16 @@ def test_a_structured_log(tmp_path):
     events = [
         {"@timestamp": f"2026-01-01T00:00:00.{n:03}Z", "message": text, "logger_name": name} for n, (name, text) in enumerate(messages)
     ]
-    history = read_history(stored(tmp_path, "\n".join(map(json.dumps, events)) + "\n"))
-    assert printed(history) == SAID and history.ops[3].time - history.ops[0].time == 3 * 10**6
+    history = read_history(write_history_file(tmp_path, "\n".join(map(json.dumps, events)) + "\n"))
+    assert to_tuples(history) == PRINTED_OPS and history.ops[3].time - history.ops[0].time == 3 * 10**6
 
 
-def test_half_a_number_at_the_end_accuses_nobody(tmp_path):
+def test_truncated_final_number_is_dropped(tmp_path):
     text = "0\t:invoke\t:write\t12\n0\t:ok\t:write\t12\n1\t:invoke\t:read\tnil\n1\t:ok\t:read\t12"
-    assert len(read_history(stored(tmp_path, text))) == 4 and read_history(stored(tmp_path, text)).notes == []
-    cut = read_history(stored(tmp_path, text[:-1]))
+    assert len(read_history(write_history_file(tmp_path, text))) == 4 and read_history(write_history_file(tmp_path, text)).notes == []
+    cut = read_history(write_history_file(tmp_path, text[:-1]))
     assert len(cut) == 3 and "a truncated number" in cut.notes[0]
-    assert len(read_history(stored(tmp_path, text[:-2] + "7"))) == 4  # 7 is no prefix of another value, so it is kept
+    assert len(read_history(write_history_file(tmp_path, text[:-2] + "7"))) == 4  # 7 is no prefix of another value, so it is kept
 
 
 def test_a_jepsen_runs_folder(tmp_path):
@@ -98,7 +98,7 @@ def test_a_jepsen_runs_folder(tmp_path):
     (tmp_path / "history.edn").write_text("")  # it crashed while it wrote this
     assert len(read_history(tmp_path)) == 1
     (tmp_path / "history.edn").write_text(PLAIN_EDN.replace("{:index", "#jepsen.history.Op{:index"))
-    assert rows(read_history(tmp_path)) == WANTED
+    assert to_rows(read_history(tmp_path)) == EXPECTED_OPS
 
 
 EQUAL = [
@@ -127,17 +127,17 @@ UNEQUAL = [("1", "1.0"), ("#{1 2}", "#{1 3}"), ("[1 2]", "[2 1]"), ("{:a 1}", "{
 
 
 @pytest.mark.parametrize(("written", "read", "equal"), [(*pair, True) for pair in EQUAL] + [(*pair, False) for pair in UNEQUAL])
-def test_a_value_that_is_equal_in_clojure_is_the_one_that_was_written(tmp_path, written, read, equal):
+def test_values_compare_as_in_clojure(tmp_path, written, read, equal):
     register = "\n".join([
         f"{{:process 0, :type :invoke, :f :write, :value {written}}}",
         f"{{:process 0, :type :ok, :f :write, :value {written}}}",
         "{:process 1, :type :invoke, :f :read, :value nil}",
         f"{{:process 1, :type :ok, :f :read, :value {read}}}",
     ])  # fmt: skip
-    assert judge_path(stored(tmp_path, register), Question(as_model="register")).valid is equal
+    assert check_path(write_history_file(tmp_path, register), CheckRequest(as_model="register")).valid is equal
     added = "{:process 2, :type :invoke, :f :add, :value 7}\n{:process 2, :type :ok, :f :add, :value 7}\n"
     elements = added + register.replace(":write", ":add").replace(f":f :read, :value {read}", f":f :read, :value #{{7 {read}}}")
-    assert judge_path(stored(tmp_path, elements), Question(as_model="set-full")).valid is equal
+    assert check_path(write_history_file(tmp_path, elements), CheckRequest(as_model="set-full")).valid is equal
 
 
 ATOMS = st.sampled_from(["1", "-2", "3.5", "nil", "true", ":a", ":b/c", '"x"', '"a b"', "sym", "7N", "1/3", "2.50M"])
@@ -156,9 +156,9 @@ EDN = st.recursive(
 
 @settings(max_examples=500, deadline=None)
 @given(st.one_of(EDN, EDN_TEXT, st.lists(EDN, max_size=3).map("\n".join)))
-def test_the_quick_parser_and_the_exact_one_agree(text):
+def test_fast_edn_parser_matches_full_parser(text):
     found = []
-    for parse in (values, lambda data: [value for _, value in forms(data)]):
+    for parse in (parse_edn_values, lambda data: [value for _, value in parse_forms(data)]):
         try:
             found.append(parse(text.encode()))
         except EdnError as error:
@@ -174,7 +174,7 @@ def test_the_quick_parser_and_the_exact_one_agree(text):
         max_leaves=8,
     )
 )
-def test_strings_of_json_come_back_from_edn(value):  # fmt: skip
+def test_json_strings_survive_edn_round_trip(value):  # fmt: skip
     """Map keys are written as keywords, but must not make equal strings count as ambiguous."""
     history = History([Op(0, 0, 0, "invoke", "write", value), Op(1, 0, 0, "ok", "write", value)])
     write_history(history, PATH.with_suffix(".edn"))
@@ -184,11 +184,11 @@ def test_strings_of_json_come_back_from_edn(value):  # fmt: skip
 def test_sets_in_any_order_are_one_value():
     rng = random.Random(5)
     elements = ["1", "2.5", ":a", "nil", "true", "[1 2]", "{:a 1, :b 2}", "#{1 2}", '"z"', "-7"]
-    seen = {repr(values(f"#{{{' '.join(rng.sample(elements, len(elements)))}}}".encode())) for _ in range(50)}
+    seen = {repr(parse_edn_values(f"#{{{' '.join(rng.sample(elements, len(elements)))}}}".encode())) for _ in range(50)}
     assert len(seen) == 1
 
 
-def edn_of(*ops):
+def to_edn_lines(*ops):
     return "".join(f"{{:process {process}, :type :{type_}, :f :{f}, :value {value}}}\n" for process, type_, f, value in ops)
 
 
@@ -207,14 +207,14 @@ def edn_of(*ops):
         ("txn", "[[:r 0 nil]]", "[[:r 0 [1 2]]]", "unknown", "--as list-append"),
     ],
 )
-def test_reads_alone_accuse_nobody(tmp_path, f, asked, given, valid, says):
-    path = stored(tmp_path, edn_of((0, "invoke", f, asked), (0, "ok", f, given)))
-    results = judge_path(path, Question())
+def test_read_only_history_is_never_invalid_by_default(tmp_path, f, asked, given, valid, says):
+    path = write_history_file(tmp_path, to_edn_lines((0, "invoke", f, asked), (0, "ok", f, given)))
+    results = check_path(path, CheckRequest())
     assert results.valid == valid and says in results.reason, results
     if "--as " in says:
-        assert judge_path(path, Question(as_model=says.split()[1])).valid is False  # the hint works
+        assert check_path(path, CheckRequest(as_model=says.split()[1])).valid is False  # the hint works
 
 
-def test_what_is_written_into_something_and_read_as_a_whole_is_no_register(tmp_path):
-    text = edn_of((0, "invoke", "write", "[:x 1]"), (0, "ok", "write", "[:x 1]"), (1, "invoke", "read", "nil"), (1, "ok", "read", "{:x 1}"))
-    assert "must be named" in judge_path(stored(tmp_path, text), Question()).error
+def test_partial_writes_with_whole_reads_are_not_inferred_as_register(tmp_path):
+    text = to_edn_lines((0, "invoke", "write", "[:x 1]"), (0, "ok", "write", "[:x 1]"), (1, "invoke", "read", "nil"), (1, "ok", "read", "{:x 1}"))
+    assert "must be named" in check_path(write_history_file(tmp_path, text), CheckRequest()).error

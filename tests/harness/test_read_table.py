@@ -7,12 +7,12 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.formats import recognise
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import judge_path
-from tests.harness.history_samples import JSONL, STALE, WANTED, lines, rows, stored
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
+from tests.harness.history_samples import JSONL, STALE, EXPECTED_OPS, to_json_lines, to_rows, write_history_file
 
 NAMES = ["index", "time", "process", "type", "f", "value"]
 
@@ -22,7 +22,7 @@ def table(cells=json.dumps, delimiter=",", names=NAMES, above=""):
     file = io.StringIO()
     writer = csv.writer(file, delimiter=delimiter)
     writer.writerow(names)
-    for row in WANTED:
+    for row in EXPECTED_OPS:
         writer.writerow([*row[:5], "" if row[5] is None else cells(row[5])])
     return above + file.getvalue()
 
@@ -45,38 +45,38 @@ def edn(value):
         table().replace("0,5,0,", "0.0,5.0,0.0,"),
     ],
 )
-def test_a_table(tmp_path, text):
+def test_table_variants_give_same_ops(tmp_path, text):
     for data in (text.encode(), b"\xef\xbb\xbf" + text.encode(), text.encode("utf-16")):
-        history = read_history(stored(tmp_path, data))
-        assert rows(history) == WANTED and history.notes == []
-    assert recognise(text.encode()) == "csv"
+        history = read_history(write_history_file(tmp_path, data))
+        assert to_rows(history) == EXPECTED_OPS and history.notes == []
+    assert detect_format(text.encode()) == "csv"
 
 
-def test_numbers_that_a_data_frame_gave_a_point(tmp_path):
+def test_whole_floats_are_read_as_integers(tmp_path):
     """A data frame turns the column 1, null, 2 into 1.0, null, 2.0, but leaves numbers in lists alone."""
     text = "process,type,f,value\n0,invoke,write,1.0\n0,ok,write,1.0\n"
     text += '0,invoke,cas,"[1, 2]"\n0,ok,cas,"[1, 2]"\n1,invoke,read,\n1,ok,read,2.0\n'
-    assert judge_path(stored(tmp_path, text), Question()).valid is True
-    assert judge_path(stored(tmp_path, text.replace("read,2.0", "read,1.0")), Question()).valid is False
+    assert check_path(write_history_file(tmp_path, text), CheckRequest()).valid is True
+    assert check_path(write_history_file(tmp_path, text.replace("read,2.0", "read,1.0")), CheckRequest()).valid is False
 
 
-def test_times_that_a_data_frame_or_a_spreadsheet_lacks(tmp_path):
+def test_missing_times_become_zero(tmp_path):
     text = "time,process,type,f,value\nnan,0,invoke,write,1\n#,0,ok,write,1\n"
-    assert [op.time for op in read_history(stored(tmp_path, text.replace("#", "N/A"))).ops] == [0, 0]
+    assert [op.time for op in read_history(write_history_file(tmp_path, text.replace("#", "N/A"))).ops] == [0, 0]
     with pytest.raises(HistoryError, match="time '#'"):
-        read_history(stored(tmp_path, text))
+        read_history(write_history_file(tmp_path, text))
 
 
-def test_half_a_last_row(tmp_path):
+def test_truncated_last_row_is_dropped(tmp_path):
     whole = table()
     last = whole.rindex("6,14")
     for end in set(range(last + 1, len(whole) - 3)) - {whole.rindex("txn,") + 4}:  # there the row looks whole, with an empty cell
-        cut = read_history(stored(tmp_path, whole[:end]))
-        assert rows(cut) == WANTED[:6] and cut.notes == ["the last line (8) is incomplete and was dropped"], whole[last:end]
+        cut = read_history(write_history_file(tmp_path, whole[:end]))
+        assert to_rows(cut) == EXPECTED_OPS[:6] and cut.notes == ["the last line (8) is incomplete and was dropped"], whole[last:end]
     numbers = "process,type,f,value\n0,invoke,write,12\n0,ok,write,12\n1,invoke,read,\n1,ok,read,1"
-    assert len(read_history(stored(tmp_path, numbers))) == 3
+    assert len(read_history(write_history_file(tmp_path, numbers))) == 3
     with pytest.raises(HistoryError, match="line 3: not an operation"):
-        read_history(stored(tmp_path, whole.replace('""r"", 1, null]]"', '""r"", 1, null]]', 1)))
+        read_history(write_history_file(tmp_path, whole.replace('""r"", 1, null]]"', '""r"", 1, null]]', 1)))
 
 
 @pytest.mark.parametrize(
@@ -87,12 +87,12 @@ def test_half_a_last_row(tmp_path):
         ('"[[""r"", 1, null]]"', "1.23457E+19", "line 3: .* a spreadsheet rounded"),
     ],
 )
-def test_rows_that_are_no_operations(tmp_path, old, new, says):
+def test_invalid_rows_are_rejected(tmp_path, old, new, says):
     with pytest.raises(HistoryError, match=says):
-        read_history(stored(tmp_path, table().replace(old, new, 1)))
+        read_history(write_history_file(tmp_path, table().replace(old, new, 1)))
 
 
-def test_a_workbook_is_named(tmp_path):
+def test_workbook_is_rejected_with_hint(tmp_path):
     with zipfile.ZipFile(tmp_path / "h.xlsx", "w") as file:
         file.writestr("[Content_Types].xml", "")
         file.writestr("xl/workbook.xml", "")
@@ -100,14 +100,14 @@ def test_a_workbook_is_named(tmp_path):
         read_history(tmp_path / "h.xlsx")
 
 
-def test_words_in_capitals_are_those_of_the_model(tmp_path):
-    text = lines(*STALE)
+def test_op_names_are_normalized_for_checking(tmp_path):
+    text = to_json_lines(*STALE)
     for odd in (text.replace('"write"', '"WRITE"').replace('"read"', '"Read"'), text.replace('"read"', '":read"')):
-        assert judge_path(stored(tmp_path, odd), Question()).valid is False
-        assert judge_path(stored(tmp_path, odd), Question(as_model="register")).valid is False
-        assert [op.f for op in read_history(stored(tmp_path, odd)).ops] != [op[2] for op in STALE]  # reading alone keeps the spelling
+        assert check_path(write_history_file(tmp_path, odd), CheckRequest()).valid is False
+        assert check_path(write_history_file(tmp_path, odd), CheckRequest(as_model="register")).valid is False
+        assert [op.f for op in read_history(write_history_file(tmp_path, odd)).ops] != [op[2] for op in STALE]  # reading alone keeps the spelling
 
 
-def test_operations_that_do_not_say_what_was_asked(tmp_path):
+def test_ops_without_f_give_clear_error(tmp_path):
     text = JSONL.replace('"f":"txn",', "").replace('"f":"kill",', "").replace("append", "put").replace('"r"', '"got"')
-    assert "do not say what was asked" in judge_path(stored(tmp_path, text), Question()).error
+    assert "do not say what was asked" in check_path(write_history_file(tmp_path, text), CheckRequest()).error

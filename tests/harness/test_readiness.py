@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness import readiness
-from splitbrain.harness.target import Node
+from splitbrain.harness.core import readiness
+from splitbrain.harness.core.protocols.target import Node
 from testkit import virtual_time
 
 
@@ -16,10 +16,10 @@ from testkit import virtual_time
     [(1, 1, 30, []), (28.8, 1, 30, []), (40, 1, 30, ["n1"]), (100, 5, 30, []), (170, 5, 30, ["n1"]), (100, 5, 31, ["n1"])],
     ids=["at once", "just in time", "late", "slow on a busy machine", "late even there", "the user's timeout is not extended"],
 )
-def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, slowdown, timeout_s, lost, monkeypatch):
+def test_stuck_probe_does_not_hide_recovery(back_s, slowdown, timeout_s, lost, monkeypatch):
     monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", str(slowdown))
     node, reported = Node("n1", 0, "node"), []
-    monkeypatch.setattr(readiness, "apart", lambda cluster: {})
+    monkeypatch.setattr(readiness, "get_non_target_nodes", lambda cluster: {})
 
     async def heal():
         back = time.monotonic() + back_s
@@ -30,7 +30,7 @@ def test_a_question_that_a_node_never_answers_does_not_hide_its_return(back_s, s
 
         target = SimpleNamespace(opt={"ready_timeout": timeout_s}, ready=ready)
         events = SimpleNamespace(emit=lambda kind, fields: reported.append(fields["node"]))
-        await readiness.recovered(target, SimpleNamespace(nodes=[node]), lambda name: SimpleNamespace(node=node), events)
+        await readiness.await_recovery(target, SimpleNamespace(nodes=[node]), lambda name: SimpleNamespace(node=node), events)
 
     virtual_time.run(heal)
     assert reported == lost

@@ -9,7 +9,7 @@ import pytest
 
 from splitbrain.harness.clusters import callers
 from splitbrain.harness.clusters.local.links import RelayLinks
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -32,7 +32,7 @@ async def world(links):
     await nodes.close()
 
 
-async def test_a_cut_holds_its_ordered_pair_alone_and_counts_what_it_held(world):
+async def test_partition_blocks_only_its_ordered_pair_and_counts_held_data(world):
     nodes, links = world
     assert [await nodes.call(1, 2), await nodes.call(2, 1)] == ["n2 heard hello", "n1 heard hello"]
     assert await links.probe("n1", "n2") and await links.probe("n2", "n1")
@@ -47,7 +47,7 @@ async def test_a_cut_holds_its_ordered_pair_alone_and_counts_what_it_held(world)
     assert [await nodes.call(1, 2), await nodes.call(2, 1)] == ["n2 heard hello", "n1 heard hello"]
 
 
-async def test_a_node_that_starts_under_a_cut_is_cut_from_its_first_packet_on(world):
+async def test_node_started_during_a_partition_is_blocked_from_its_first_packet(world):
     nodes, links = world
     await links.set_cut([("n1", "n2")])
     nodes.processes[1].kill()
@@ -58,7 +58,7 @@ async def test_a_node_that_starts_under_a_cut_is_cut_from_its_first_packet_on(wo
     assert await nodes.call(1, 2) == "n2 heard hello"
 
 
-async def test_who_is_no_node_passes(world):
+async def test_caller_that_is_not_a_node_passes(world):
     _nodes, links = world
     await links.set_cut([("n1", "n2"), ("n2", "n1")])
     reader, writer = await asyncio.open_connection(f"{NET}102", PORT)
@@ -67,7 +67,7 @@ async def test_who_is_no_node_passes(world):
     writer.close()
 
 
-async def test_a_taken_address_is_one_sentence(links):
+async def test_address_in_use_gives_a_clear_error(links):
     taken = await asyncio.start_server(lambda reader, writer: None, f"{NET}109", PORT)
     with pytest.raises(SetupError, match="address already in use"):
         await links.open({"n9": {"relay": f"{NET}109", "listen": f"{NET}9", "ports": [PORT]}})
@@ -86,7 +86,7 @@ async def until(condition):
     return condition()
 
 
-async def test_connections_that_are_over_are_let_go(world):
+async def test_closed_connections_are_released(world):
     _nodes, links = world
     before = open_files(links)
     for _ in range(30):
@@ -98,7 +98,7 @@ async def test_connections_that_are_over_are_let_go(world):
 
 
 @pytest.mark.parametrize("stays_s", [0, 0.02])  # 0: it is gone before the relay can ask who it was
-async def test_who_gives_up_under_a_cut_is_never_heard(links, stays_s):
+async def test_data_of_a_caller_that_gives_up_during_a_partition_never_arrives(links, stays_s):
     heard = []
 
     async def accept(reader, writer):
@@ -123,14 +123,14 @@ async def test_who_gives_up_under_a_cut_is_never_heard(links, stays_s):
         assert await until(lambda: len(heard) >= 10) and heard == [b"late"] * 10
 
 
-def test_whose_socket_it_is_is_told_at_once_and_by_the_list_alike():
+def test_inet_diag_and_proc_find_the_same_socket():
     with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as caller:
         inode = int(os.readlink(f"/proc/self/fd/{caller.fileno()}").strip("socket:[]"))
         ends = caller.getsockname(), server.getsockname()
-        assert callers.listed(*ends) == inode
-        told = callers.asked(*ends)
+        assert callers.inode_from_proc(*ends) == inode
+        told = callers.inode_from_inet_diag(*ends)
     nobody = ("127.0.0.1", 1), ("127.0.0.1", 2)
-    assert callers.listed(*nobody) == callers.asked(*nobody) == 0
+    assert callers.inode_from_proc(*nobody) == callers.inode_from_inet_diag(*nobody) == 0
     if not told:
         pytest.skip("this kernel does not answer such questions: the list alone was tried")
     assert told == inode

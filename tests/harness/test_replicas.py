@@ -4,11 +4,11 @@ import asyncio
 import random
 import threading
 
-from splitbrain.harness.capabilities import ErrorTable
-from splitbrain.harness.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.replicas.compare import _side
-from splitbrain.harness.replicas.convergence import Convergence, ConvergenceResult, convergence_text
-from splitbrain.harness.replicas.differences import Difference, difference_text, differences, dumps_replicas, look
+from splitbrain.harness.core.protocols.capabilities import ErrorTable
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.clusters.replicas.compare import _format_cell
+from splitbrain.harness.clusters.replicas.convergence import Convergence, ConvergenceResult, format_convergence
+from splitbrain.harness.clusters.replicas.differences import Difference, format_difference, find_differences, can_dump_replicas, snapshot_replicas
 from tests.harness.fake_replicas import NODES, Client, Held
 
 
@@ -36,12 +36,12 @@ class Blocking:
         pass
 
 
-def same(one, other):
+def is_same_json(one, other):
     """Compare as JSON does: 1, 1.0, true and "1" are four different values."""
     return repr(one) == repr(other)
 
 
-def by_definition(dumps, placed):
+def find_differences_naively(dumps, placed):
     """Return the keys on which two holders differ. If the holders are unknown, compare only nodes that have the key."""
     apart = set()
     for key in {key for held in dumps.values() for key in held}:
@@ -51,12 +51,12 @@ def by_definition(dumps, placed):
                     continue
                 if placed is not None and not {one, other} <= set(placed.get(key, dumps)):
                     continue
-                if not same(dumps[one].get(key) or None, dumps[other].get(key) or None):
+                if not is_same_json(dumps[one].get(key) or None, dumps[other].get(key) or None):
                     apart.add(key)
     return apart
 
 
-def test_random_dumps_differ_where_the_definition_says():
+def test_differences_of_random_dumps_match_the_definition():
     rng, apart, equal = random.Random(7), 0, 0
     values = [None, [], True, 1, 2, "1", [1], [1, 2], [2, 1], [1, 1]]
     for _ in range(1500):
@@ -68,53 +68,53 @@ def test_random_dumps_differ_where_the_definition_says():
             for node in NODES
         }
         placed = rng.choice([None, {}, {"a": ["n1", "n2"], "b": ["n3"]}])
-        found = differences(dumps, Held(dumps, placed), NODES)
-        assert {each.key for each in found} == by_definition(dumps, placed), (dumps, placed)
+        found = find_differences(dumps, Held(dumps, placed), NODES)
+        assert {each.key for each in found} == find_differences_naively(dumps, placed), (dumps, placed)
         apart, equal = apart + bool(found), equal + (not found)
         for each in found:
             for node, elements in each.lacks.items():  # what a node is said to lack, another one has
-                assert elements and not any(same(element, own) for element in elements for own in dumps[node].get(each.key) or [])
-                assert all(any(same(e, own) for held in dumps.values() for own in held.get(each.key) or []) for e in elements)
+                assert elements and not any(is_same_json(element, own) for element in elements for own in dumps[node].get(each.key) or [])
+                assert all(any(is_same_json(e, own) for held in dumps.values() for own in held.get(each.key) or []) for e in elements)
     assert apart > 450 and equal > 450
 
 
-def test_a_difference_is_told_by_side():
-    (one,) = differences({"n1": {"k": 1}, "n2": {"k": 2}, "n3": {}}, Held({}, {}), NODES)
-    assert difference_text(one) == "k: 1 on n1; 2 on n2; null on n3"
-    (one,) = differences({"n1": {"s": [1, 2, 3]}, "n2": {"s": [1]}}, Held({}), NODES)
+def test_difference_is_formatted_per_node():
+    (one,) = find_differences({"n1": {"k": 1}, "n2": {"k": 2}, "n3": {}}, Held({}, {}), NODES)
+    assert format_difference(one) == "k: 1 on n1; 2 on n2; null on n3"
+    (one,) = find_differences({"n1": {"s": [1, 2, 3]}, "n2": {"s": [1]}}, Held({}), NODES)
     assert one == Difference("s", lacks={"n2": [2, 3]}, behind={"n1": 0, "n2": 2})
-    assert difference_text(one.truncate(1)) == "s: n2 lacks 2 (2)"
-    assert [_side(one, node) for node in ("n1", "n2", "n3")] == ["lacks nothing", "lacks 2 (2, 3)", "-"]  # n3 need not hold it
+    assert format_difference(one.truncate(1)) == "s: n2 lacks 2 (2)"
+    assert [_format_cell(one, node) for node in ("n1", "n2", "n3")] == ["lacks nothing", "lacks 2 (2, 3)", "-"]  # n3 need not hold it
     assert one.restrict_to({("s", "3"), ("s", "4"), ("t", "2")}) == Difference("s", lacks={"n2": [3]}, behind={"n1": 0, "n2": 1})
     assert one.restrict_to({("s", "4")}) is None  # what was just on its way in another look
 
 
-async def test_who_does_not_answer_is_told_and_not_waited_for():
+async def test_unresponsive_nodes_are_reported_and_not_waited_for():
     held = {node.name: {"p-a": 1, "q": 2} for node in NODES}
     target = Held(held, wrong={"n1": ConnectionRefusedError("refused"), "n2": "silent"})
-    seen = await asyncio.wait_for(look(target, target.accesses(), "p-", 0.05), 5)
+    seen = await asyncio.wait_for(snapshot_replicas(target, target.accesses(), "p-", 0.05), 5)
     assert seen.dumps == {"n3": {"p-a": 1}}
     assert seen.silent == {"n1": "ConnectionRefusedError: refused", "n2": "no answer within 0.05 s"}
     closing = Held(held, wrong={"n2": "silent"}, client=NeverCloses)
-    seen = await asyncio.wait_for(look(closing, closing.accesses(), "", 0.05), 5)
+    seen = await asyncio.wait_for(snapshot_replicas(closing, closing.accesses(), "", 0.05), 5)
     assert set(seen.silent) == {"n1", "n2", "n3"}
     blocking = Held(held, wrong={"n2": "silent"}, client=Blocking)
-    assert dumps_replicas(blocking)
-    seen = await asyncio.wait_for(look(blocking, blocking.accesses(), "", 0.5), 5)
+    assert can_dump_replicas(blocking)
+    seen = await asyncio.wait_for(snapshot_replicas(blocking, blocking.accesses(), "", 0.5), 5)
     assert set(seen.dumps) == {"n1", "n3"} and set(seen.silent) == {"n2"}
     Blocking.never.set()
 
 
-async def test_nonsense_is_no_answer():
+async def test_invalid_dump_counts_as_no_answer():
     target = Held({"n1": {"k": 2**70}, "n2": {"k": "\ud800"}, "n3": {"k": {1, 2}}})
-    seen = await look(target, target.accesses(), "", 5)
-    assert set(seen.silent) == {"n2"} and [each.key for each in differences(seen.dumps, target, NODES)] == ["k"]
+    seen = await snapshot_replicas(target, target.accesses(), "", 5)
+    assert set(seen.silent) == {"n2"} and [each.key for each in find_differences(seen.dumps, target, NODES)] == ["k"]
     target = Held({node.name: ["k"] for node in NODES}, client=Blocking)
-    seen = await look(target, target.accesses(), "", 5)
+    seen = await snapshot_replicas(target, target.accesses(), "", 5)
     assert seen.silent["n1"] == 'TypeError: dump must return a mapping, not ["k"]'
 
 
-class Run:
+class FakeRun:
     """Drives a `Convergence` with a clock that the test controls, one comparison at a time."""
 
     def __init__(self, held, **more):
@@ -140,8 +140,8 @@ class Run:
         await self.looks._compare()
 
 
-async def test_the_time_to_converge_counts_from_the_heal_and_only_for_what_it_left_apart():
-    run = Run({"n1": {"a": 1, "b": 1}, "n2": {"a": 1}, "n3": {"a": 1}})
+async def test_convergence_time_counts_from_the_heal_and_ignores_later_writes():
+    run = FakeRun({"n1": {"a": 1, "b": 1}, "n2": {"a": 1}, "n3": {"a": 1}})
     await run.look(0.5)  # before any fault nothing is counted
     run.s = 2.0
     run.fault()
@@ -152,14 +152,14 @@ async def test_the_time_to_converge_counts_from_the_heal_and_only_for_what_it_le
     told = await run.looks.conclude()
     assert told["heals"] == [{"at_s": 2.0, "apart": 1, "equal_after_s": 0.5}]
     assert (told["still"], told["worst"], told["keys"]) == (0, 2, 2)
-    assert convergence_text(told) == [
+    assert format_convergence(told) == [
         "replicas: all equal at the end; 2 entries different at the worst moment",
         "  healed at 2.0 s: 1 entry different then, equal 0.5 s later",
     ]
 
 
-async def test_a_heal_counts_once_nothing_is_broken_and_a_fault_ends_it():
-    run = Run({node.name: {"a": node.index} for node in NODES})
+async def test_heal_counts_only_when_no_fault_is_active():
+    run = FakeRun({node.name: {"a": node.index} for node in NODES})
     first = run.fault(heal=False)
     run.nemesis(INVOKE, "pause", process="nemesis:1")
     run.nemesis(FAIL, "pause", process="nemesis:1")  # it never was in place
@@ -173,16 +173,16 @@ async def test_a_heal_counts_once_nothing_is_broken_and_a_fault_ends_it():
     assert [heal.equal_after_s for heal in run.looks.result.heals] == [None, None]
     told = await run.looks.conclude()
     assert (told["still"], told["still_keys"], told["examples"]) == (1, 1, [{"key": "a", "values": {"n1": 0, "n2": 1, "n3": 2}}])
-    assert "replicas still differ at the end, in 1 of 1 keys" in convergence_text(told)[0]
+    assert "replicas still differ at the end, in 1 of 1 keys" in format_convergence(told)[0]
 
 
-async def test_only_looks_at_all_nodes_say_that_replicas_came_together():
-    run = Run({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, wrong={"n3": ConnectionRefusedError("down")})
+async def test_convergence_needs_answers_from_all_nodes():
+    run = FakeRun({"n1": {"a": 2}, "n2": {"a": 2}, "n3": {"a": 1}}, wrong={"n3": ConnectionRefusedError("down")})
     run.fault()
     await run.look(0.1)
     await run.look(0.2)  # the two that answer are equal
     told = await run.looks.conclude()
-    assert convergence_text(told) == [
+    assert format_convergence(told) == [
         "replicas: not all could be compared at the end; 0 entries different at the worst moment",
         "  healed at 0.0 s: not seen equal by the end",
         "  n3 did not answer: ConnectionRefusedError: down",
@@ -196,8 +196,8 @@ async def test_only_looks_at_all_nodes_say_that_replicas_came_together():
     assert run.looks.result.heals[0].equal_after_s == 1.5 and run.looks.result.silent == {}
 
 
-async def test_a_fault_that_was_refused_ends_no_count():
-    run = Run({"n1": {"a": 1}, "n2": {"a": 1}, "n3": {"a": 0}})
+async def test_refused_fault_does_not_interrupt_the_convergence_measurement():
+    run = FakeRun({"n1": {"a": 1}, "n2": {"a": 1}, "n3": {"a": 0}})
     run.nemesis(INVOKE, "clock")
     run.nemesis(FAIL, "clock")
     assert run.looks.result.heals == []
@@ -213,10 +213,10 @@ async def test_a_fault_that_was_refused_ends_no_count():
 
 
 def test_a_key_with_control_characters_stays_text():
-    assert difference_text(Difference("a\x00\x1b[31m", {"n1": 1, "n2": None})) == "a\\x00\\x1b[31m: 1 on n1; null on n2"
+    assert format_difference(Difference("a\x00\x1b[31m", {"n1": 1, "n2": None})) == "a\\x00\\x1b[31m: 1 on n1; null on n2"
 
 
-def test_it_is_noted_when_a_node_came_to_hold_less():
+def test_drop_in_a_nodes_entry_count_is_recorded():
     told = ConvergenceResult()
     for at, sizes in enumerate(({"n1": 5, "n2": 5}, {"n1": 9, "n2": 9}, {"n2": 0}, {"n1": 2, "n2": 3}, {"n1": 1})):
         told.record_sizes(at, at + 0.25, {node: {"set": list(range(size)), "key": "value"} for node, size in sizes.items()})
@@ -231,11 +231,11 @@ def test_it_is_noted_when_a_node_came_to_hold_less():
     assert 100 < len(told.course) <= 400 and (told.course[0], told.course[-1], told.worst) == ((0, 0), (1999, 1999), 1999)
 
 
-def test_much_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
+def test_large_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
     for name, value in {"LARGE": 3, "EVERY_S": 0.0, "APART_EVERY_S": 0.0}.items():
-        monkeypatch.setattr(f"splitbrain.harness.replicas.convergence.{name}", value)
+        monkeypatch.setattr(f"splitbrain.harness.clusters.replicas.convergence.{name}", value)
     held = {node.name: {"set": [1, 2]} for node in NODES}
-    run = Run(held)
+    run = FakeRun(held)
 
     async def watched():
         looking = asyncio.create_task(run.looks.watch())
@@ -249,7 +249,7 @@ def test_much_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
         assert run.looks.looks == until  # the one that noticed was the last
         told = await run.looks.conclude()
         assert run.looks.looks == until
-        assert any("n1 was left out: it held more than" in line for line in convergence_text(told))
+        assert any("n1 was left out: it held more than" in line for line in format_convergence(told))
         run.looks.waited_for = True
         run.looks.healed_event.set()
         await asyncio.sleep(0.05)

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.judge import judging
-from splitbrain.harness.judge.case import Question, read_case
+from splitbrain.harness.check import checking
+from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.report import panel, summary, text
 from splitbrain.harness.report.page import plots
 from splitbrain.harness.report.panel import Panel
-from tests.harness.scripted_runs import command, line, lossy_set
+from tests.harness.scripted_runs import run_cli, get_verdict_line, build_lossy_set
 
 LOST = "10 of 20 acknowledged adds are on no node"
 
@@ -21,10 +21,10 @@ def fail(*_):
     raise ValueError("out of ink")
 
 
-def report(folder):
+def write_reports(folder):
     """Write the files that a run writes at its end."""
-    case = read_case(folder, Question())
-    text.write_report(case, judging.judge_case(case, Question()))
+    case = read_case(folder, CheckRequest())
+    text.write_report(case, checking.check_case(case, CheckRequest()))
     return folder
 
 
@@ -32,7 +32,7 @@ def report(folder):
 def run(tmp_path, monkeypatch):
     for name in ("DISPLAY", "WAYLAND_DISPLAY"):
         monkeypatch.delenv(name, raising=False)
-    return lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run")
+    return build_lossy_set().fault("partition", "n1", 12, 18).write(tmp_path / "run")
 
 
 @pytest.mark.parametrize(
@@ -46,39 +46,39 @@ def run(tmp_path, monkeypatch):
 )
 def test_any_name_of_a_node_fits_every_report(tmp_path, capsys, monkeypatch, names):
     monkeypatch.delenv("DISPLAY", raising=False)
-    script = lossy_set(nodes=len(names)).fault("clock", "n1", 12, 18).primaries((1, ["n1"]), (15, [f"n{len(names)}"]))
+    script = build_lossy_set(nodes=len(names)).fault("clock", "n1", 12, 18).primaries((1, ["n1"]), (15, [f"n{len(names)}"]))
     script.cluster = {"labels": dict(zip(script.nodes, names))}
     for second in (1, 15):
         script.event(second, "offset", nodes={node: [second, second + 1.0] for node in script.nodes})
-    folder = report(script.write(tmp_path / "run"))
-    code, out, err = command(capsys, "show", folder, "--details")
+    folder = write_reports(script.write(tmp_path / "run"))
+    code, out, err = run_cli(capsys, "show", folder, "--details")
     assert (code, err) == (1, "") and "clocks, ms ahead" in out and "## Clocks" in (folder / "report.md").read_text()
-    assert command(capsys, "open", folder)[::2] == (0, "")
+    assert run_cli(capsys, "open", folder)[::2] == (0, "")
 
 
 def test_long_names_that_differ_at_their_end_keep_their_own_lines():
-    assert len({plots._legend_name(f"{'project-' * 8}db-{number}") for number in range(3)}) == 3
+    assert len({plots._shorten_legend_name(f"{'project-' * 8}db-{number}") for number in range(3)}) == 3
 
 
-def half_way(run):
+def fail_after_one_panel(run):
     yield Panel("Mine", ["fine so far"])
     fail()
 
 
 @pytest.mark.parametrize(
     "mine",
-    [fail, half_way, lambda run: sys.exit(3), lambda run: ["no panel"], lambda run: [Panel("Mine", plot={"a": [("x", None)]})]],
+    [fail, fail_after_one_panel, lambda run: sys.exit(3), lambda run: ["no panel"], lambda run: [Panel("Mine", plot={"a": [("x", None)]})]],
     ids=["raises", "raises late", "exits", "wrong type", "wrong plot"],
 )
-def test_a_users_panel_that_fails_is_named_and_costs_nothing_else(run, capsys, monkeypatch, mine):
-    names, find = panel.names, panel.find
-    monkeypatch.setattr(panel, "names", lambda kind: [*names(kind), "mine"])
+def test_failing_custom_panel_is_named_and_affects_nothing_else(run, capsys, monkeypatch, mine):
+    names, find = panel.list_registered, panel.find
+    monkeypatch.setattr(panel, "list_registered", lambda kind: [*names(kind), "mine"])
     monkeypatch.setattr(panel, "find", lambda kind, name: mine if name == "mine" else find(kind, name))
-    report(run)
+    write_reports(run)
     assert capsys.readouterr().err.count("the panel mine failed") == 1
     assert json.loads((run / "results.json").read_text())["valid"] is False
-    assert command(capsys, "open", run)[0] == 0
-    shown = [command(capsys, name, run, "--details") for name in ("show", "check")]
+    assert run_cli(capsys, "open", run)[0] == 0
+    shown = [run_cli(capsys, name, run, "--details") for name in ("show", "check")]
     assert [code for code, _, _ in shown] == [1, 1]
     for said in [*(out for _, out, _ in shown), (run / "report.md").read_text(), (run / "report.html").read_text()]:
         assert LOST in said and "the panel mine failed" in said and "23 ops" in said
@@ -88,23 +88,23 @@ def test_a_users_panel_that_fails_is_named_and_costs_nothing_else(run, capsys, m
 def test_a_plot_that_fails_leaves_a_page_with_the_verdict(run, capsys, monkeypatch, broken, named):
     with monkeypatch.context() as patch:
         patch.setattr(plots, broken, fail)
-        code, _, err = command(capsys, "open", run)
+        code, _, err = run_cli(capsys, "open", run)
     page = (run / "report.html").read_text()
     assert code == 0 and named in err and named in page and LOST in page
     assert ("Operations by process" in page) == (broken == "_latency")
-    assert command(capsys, "open", run)[0] == 0 and named not in (run / "report.html").read_text()
+    assert run_cli(capsys, "open", run)[0] == 0 and named not in (run / "report.html").read_text()
 
 
 def test_a_line_of_the_summary_that_fails_leaves_the_verdict(run, capsys, monkeypatch):
-    monkeypatch.setattr(summary, "lost_data", fail)
-    code, out, _ = command(capsys, "check", run)
-    assert code == 1 and out.startswith("INVALID") and "lost-write" in out and "out of ink" in line(out, "warning")
+    monkeypatch.setattr(summary, "describe_lost_data", fail)
+    code, out, _ = run_cli(capsys, "check", run)
+    assert code == 1 and out.startswith("INVALID") and "lost-write" in out and "out of ink" in get_verdict_line(out, "warning")
 
 
 def test_a_search_for_causes_that_fails_leaves_the_verdict(run, capsys, monkeypatch):
-    monkeypatch.setattr(judging, "name_causes", fail)
-    code, out, _ = command(capsys, "check", run)
-    assert code == 1 and LOST in out and "the search for causes failed: ValueError: out of ink" in line(out, "warning")
+    monkeypatch.setattr(checking, "annotate_causes", fail)
+    code, out, _ = run_cli(capsys, "check", run)
+    assert code == 1 and LOST in out and "the search for causes failed: ValueError: out of ink" in get_verdict_line(out, "warning")
 
 
 def fill_disk(monkeypatch, *names):
@@ -122,7 +122,7 @@ def fill_disk(monkeypatch, *names):
 @pytest.mark.parametrize("full", ["results.json", "report.md", "clocks.svg"])
 def test_a_file_that_cannot_be_written_leaves_the_others(run, capsys, monkeypatch, full):
     fill_disk(monkeypatch, full)
-    report(run)
+    write_reports(run)
     assert f"{full} failed: No space left on device" in capsys.readouterr().err
     assert {"results.json", "report.md", "clocks.svg"} - {path.name for path in run.iterdir()} == {full}
 
@@ -130,7 +130,7 @@ def test_a_file_that_cannot_be_written_leaves_the_others(run, capsys, monkeypatc
 def test_on_a_full_disk_every_command_still_gives_the_verdict(run, capsys, monkeypatch):
     fill_disk(monkeypatch, "results.json", "report.html", "junit.xml")
     for arguments in (["show", run], ["check", run, "--junit", run.parent / "junit.xml"]):
-        code, out, err = command(capsys, *arguments)
+        code, out, err = run_cli(capsys, *arguments)
         assert code == 1 and LOST in out and "No space left on device" in err
-    _, out, err = command(capsys, "open", run)
+    _, out, err = run_cli(capsys, "open", run)
     assert LOST in out and "report.html cannot be written: No space left on device" in err

@@ -3,7 +3,7 @@
 import pytest
 
 from splitbrain.harness.clusters.docker.restart_risks import assess_restart, describe_moved_ports, suggest_repair
-from splitbrain.harness.last_output import quote_log
+from splitbrain.harness.core.util.log_tail import quote_log
 
 
 def inspected(script="postgres", flags="-c", asked=None, published=None, **host):

@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 
 
-def test_a_plan_becomes_what_it_names():
+def test_plan_is_resolved_to_nodes_workload_and_effects():
     setup = set_up(Plan("quorum_store", nodes=3, nemesis=["kill", "clock"], target_options={"T": "2.5"}))
     assert (setup.nodes, setup.failover_s, setup.effects) == (["n1", "n2", "n3"], 2.5, {"process", "clock"})
     assert setup.plan.workload == setup.workload.name == "register"
@@ -24,13 +24,13 @@ def test_a_plan_becomes_what_it_names():
         ("causal", {"target_options": {"isolation": "serializable"}}, "causal"),
     ],
 )
-def test_what_a_target_promised_for_a_stored_run_does_not_bind_the_next_one(tmp_path, chosen, then, expected):
+def test_promise_of_a_stored_plan_is_recomputed(tmp_path, chosen, then, expected):
     write_plan(set_up(Plan("postgres", workload="list-append", consistency=chosen)).plan, tmp_path / "plan.toml")
     again = set_up(msgspec.structs.replace(read_plan(tmp_path / "plan.toml"), **then))
     assert again.plan.expected == expected
 
 
-def test_t_that_is_learned_from_attached_containers_counts():
+def test_failover_time_learned_from_attached_containers_is_used():
     setup = set_up(Plan("redis", cluster="docker", containers=["web-1"], nemesis=["kill"]))
     assert (setup.nodes, setup.effects) == ([], frozenset())
     setup.target.opt = {**setup.target.opt, "T": 7.0}
@@ -47,6 +47,6 @@ def test_t_that_is_learned_from_attached_containers_counts():
         ({"target": "etcd", "steps": [{"do": "final"}]}, "its nodes follow no steps"),
     ],
 )
-def test_what_cannot_be_run_is_refused(plan, says):
+def test_impossible_plan_is_refused(plan, says):
     with pytest.raises(UsageError, match=says):
         set_up(Plan(**{"target": "quorum_store", **plan}))

@@ -15,7 +15,7 @@ def wait_without_reaping(pid):
 
 
 @pytest.mark.parametrize(("script", "ours", "code"), [("exit 3", False, 3), ("exec sleep 60", True, -9)])
-def test_an_end_just_before_the_kill_is_the_services_own(tmp_path, script, ours, code):
+def test_exit_just_before_a_kill_counts_as_unexpected(tmp_path, script, ours, code):
     seen = []
 
     async def whole():

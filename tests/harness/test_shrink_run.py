@@ -5,78 +5,68 @@ import random
 
 import pytest
 
-from splitbrain.harness.experiments.repeats import MOST, Rate, enough
-from splitbrain.harness.experiments.shrink_run import Shrinking, Try
-from splitbrain.harness.experiments.smaller import (
-    Small,
-    earlier,
-    fewer_nodes,
-    less_load,
-    seconds_of,
-    shorter,
-    tidy,
-    told_line,
-    without_faults,
-)
+from splitbrain.harness.experiments.repeats import MAX_RUNS, Rate, decide_reproduces
+from splitbrain.harness.experiments.shrink_run import RunShrinker, Attempt
+from splitbrain.harness.experiments.reductions import ShrinkCase, trim_idle_time, remove_nodes, reduce_load, parse_schedule_time, shorten_faults, simplify_line, describe_fault_line, remove_faults
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
-from tests.harness.runs import folder_of, splitbrain
+from tests.harness.runs import find_only_run, splitbrain
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-CUT = {"at": "1902ms", "fault": "partition", "target": ["n1"], "shape": "custom", "for": "2364ms"}
-CUT["pairs"] = [["n1", "n2"], ["n1", "n3"], ["n2", "n1"], ["n3", "n1"]]
+PARTITION = {"at": "1902ms", "fault": "partition", "target": ["n1"], "shape": "custom", "for": "2364ms"}
+PARTITION["pairs"] = [["n1", "n2"], ["n1", "n3"], ["n2", "n1"], ["n3", "n1"]]
 KILL = {"at": "9.1s", "fault": "kill", "target": ["n2"], "for": "1.5s"}
 
 
-def asked(rate, usual, rng):
+def simulate_sequential_test(rate, usual, rng):
     """Simulate the sequential test on an anomaly with this rate, and return its answer and the number of runs."""
     shown = tried = 0
-    while (answer := enough(shown, tried, usual) if tried else None) is None:
+    while (answer := decide_reproduces(shown, tried, usual) if tried else None) is None:
         tried, shown = tried + 1, shown + (rng.random() < rate)
     return answer, tried
 
 
 @pytest.mark.parametrize("usual", [1.0, 0.6])
-def test_few_tries_tell_luck_from_cause(usual):
+def test_sequential_test_decides_correctly_in_few_runs(usual):
     rng = random.Random(1)
-    kept = [asked(usual, usual, rng) for _ in range(500)]
-    gone = [asked(0.0, usual, rng) for _ in range(500)]
+    kept = [simulate_sequential_test(usual, usual, rng) for _ in range(500)]
+    gone = [simulate_sequential_test(0.0, usual, rng) for _ in range(500)]
     assert sum(answer for answer, _ in kept) > 450 and not any(answer for answer, _ in gone)
-    assert max(tried for _, tried in kept + gone) <= MOST
+    assert max(tried for _, tried in kept + gone) <= MAX_RUNS
     assert sum(tried for _, tried in gone) / 500 < 7
 
 
-def test_a_rate_says_how_sure_it_is():
+def test_rate_has_a_lower_confidence_bound():
     assert str(Rate(5, 5)) == "5 of 5 runs" and 0.6 < Rate(5, 5).lower_bound < 0.7
     assert Rate(0, 5).lower_bound == 0 and Rate(50, 50).lower_bound > 0.9 and Rate(0, 0).lower_bound == 0
 
 
-def test_a_recorded_fault_is_told_as_a_person_would():
-    line = tidy(CUT, ["n1", "n2", "n3"])
+def test_recorded_fault_is_simplified_and_described():
+    line = simplify_line(PARTITION, ["n1", "n2", "n3"])
     assert line == {"at": "1.9s", "fault": "partition", "target": "n1", "for": "2.4s"}
-    assert told_line(line) == "partition of n1 at 1.9 s for 2.4 s"
-    assert tidy(CUT, ["n1", "n2", "n3", "n4"])["shape"] == "custom", "it cuts fewer pairs than the name of the node would"
+    assert describe_fault_line(line) == "partition of n1 at 1.9 s for 2.4 s"
+    assert simplify_line(PARTITION, ["n1", "n2", "n3", "n4"])["shape"] == "custom", "it cuts fewer pairs than the name of the node would"
 
 
 def test_each_variant_is_smaller():
-    case = Small(Plan("x", nodes=5, time_limit=30.0, rate=200.0), [tidy(CUT, ["n1", "n2", "n3"]), KILL])
-    assert [len(variant.case.lines) for variant in without_faults(case)] == [1, 1]
-    assert [seconds_of(variant.case.lines[at]["for"]) for at, variant in enumerate(shorter(case))] == [1.2, 0.8]
-    assert next(shorter(case)).what == "partition of n1 at 1.9 s for 1.2 s instead of 2.4 s"
-    assert [variant.case.plan.time_limit for variant in earlier(case)] == [11.6, 30.0]
-    assert [variant.case.plan.nodes for variant in fewer_nodes(case, 1)] == [3] and not list(fewer_nodes(case, 5))
-    (alone, _) = fewer_nodes(case.with_changes([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
+    case = ShrinkCase(Plan("x", nodes=5, time_limit=30.0, rate=200.0), [simplify_line(PARTITION, ["n1", "n2", "n3"]), KILL])
+    assert [len(variant.case.lines) for variant in remove_faults(case)] == [1, 1]
+    assert [parse_schedule_time(variant.case.lines[at]["for"]) for at, variant in enumerate(shorten_faults(case))] == [1.2, 0.8]
+    assert next(shorten_faults(case)).what == "partition of n1 at 1.9 s for 1.2 s instead of 2.4 s"
+    assert [variant.case.plan.time_limit for variant in trim_idle_time(case)] == [11.6, 30.0]
+    assert [variant.case.plan.nodes for variant in remove_nodes(case, 1)] == [3] and not list(remove_nodes(case, 5))
+    (alone, _) = remove_nodes(case.with_changes([{**KILL, "target": ["n1", "n2", "n3", "n4", "n5"]}]), 1)
     assert (alone.what, alone.case.lines[0]["target"]) == ("1 node instead of 5", ["n1"])
-    assert [(v.case.plan.concurrency, v.case.plan.rate) for v in less_load(case, 5)] == [("5", 200.0), ("2n", 100.0)]
+    assert [(v.case.plan.concurrency, v.case.plan.rate) for v in reduce_load(case, 5)] == [("5", 200.0), ("2n", 100.0)]
 
 
 @pytest.mark.parametrize(("until", "faults", "rate"), [(math.inf, [KILL], Rate(5, 5)), (0.0, [], Rate(0, 5))])
-def test_steps_that_passed_by_luck_are_taken_back(tmp_path, until, faults, rate):
+def test_reductions_that_passed_by_luck_are_undone(tmp_path, until, faults, rate):
     said, lucky = [], True
-    shrinking = Shrinking("lost-write", tmp_path, 1, math.inf, said.append)
-    shrinking.run_attempts = lambda case, times, before: [Try(lucky or bool(case.lines), 1.0)] * times
-    small = shrinking.minimize(Small(Plan("x", time_limit=11.0), [KILL]), 3)
+    shrinking = RunShrinker("lost-write", tmp_path, 1, math.inf, said.append)
+    shrinking.run_attempts = lambda case, times, before: [Attempt(lucky or bool(case.lines), 1.0)] * times
+    small = shrinking.minimize(ShrinkCase(Plan("x", time_limit=11.0), [KILL]), 3)
     assert small.lines == [] and len(shrinking.steps) > 2
     lucky, shrinking.until = False, until
     small, shown = shrinking.confirm(small)
@@ -105,7 +95,7 @@ def test_a_run_is_shrunk_and_its_result_repeats_it(tmp_path):
         1,
     ]
     assert splitbrain("run", "quorum_store", *lax, "--store", tmp_path, "--quiet").returncode == 1
-    folder = folder_of(tmp_path)
+    folder = find_only_run(tmp_path)
     done = splitbrain("shrink", "--for", "100s", "--jobs", 2, "--store", tmp_path, timeout=250)
     assert done.returncode == 0 and "again   splitbrain run" in done.stdout, done.stdout + done.stderr
     before, after = (len(load_toml(path).get("line", [])) for path in (folder / "schedule.toml", folder / "shrunk" / "schedule.toml"))
@@ -113,6 +103,6 @@ def test_a_run_is_shrunk_and_its_result_repeats_it(tmp_path):
     assert [path for path in tmp_path.iterdir() if path.name.startswith("shrink-")] == []
 
 
-def test_what_cannot_be_shrunk_is_refused(tmp_path):
+def test_shrinking_without_a_stored_run_is_refused(tmp_path):
     done = splitbrain("shrink", "--store", tmp_path)
     assert done.returncode == 254 and "no run 'latest'" in done.stderr

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.errors import SetupError, UsageError
+from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.experiments import specs
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -31,11 +31,11 @@ State 2: <NamedNext line 5, col 40 to line 5, col 64 of module Named>
 
 
 def test_a_counterexample_is_read():
-    steps = specs.steps_of(OUTPUT, {"Read": ["w"]})
+    steps = specs.parse_counterexample(OUTPUT, {"Read": ["w"]})
     assert [step.action for step in steps] == ["", "Read"]
     assert steps[1].state == {"seen": "( w1 :> 1 @@ w2 :> 0 )", "log": "<<>>"}
     assert steps[1].arguments == {"w": "w1"}
-    assert specs.told(steps)[1] == "  2  Read(w1): seen = ( w1 :> 1 @@ w2 :> 0 )"
+    assert specs.format_counterexample(steps)[1] == "  2  Read(w1): seen = ( w1 :> 1 @@ w2 :> 0 )"
 
 
 @pytest.mark.parametrize("spec", specs.read_specs(), ids=lambda spec: spec.name)
@@ -49,43 +49,43 @@ def test_every_spec_is_a_module_whose_constants_are_all_given(spec):
     assert "Source" in module and "Why" in module
 
 
-def test_values_of_the_model_are_taken_apart():
-    assert specs.elements('<<"Join", <<1, {a, b}>>, [x |-> 1, y |-> 2], n1>>') == ['"Join"', "<<1, {a, b}>>", "[x |-> 1, y |-> 2]", "n1"]
-    assert specs.elements("{}") == specs.elements("<< >>") == []
+def test_tla_sets_and_tuples_are_split_into_elements():
+    assert specs.split_elements('<<"Join", <<1, {a, b}>>, [x |-> 1, y |-> 2], n1>>') == ['"Join"', "<<1, {a, b}>>", "[x |-> 1, y |-> 2]", "n1"]
+    assert specs.split_elements("{}") == specs.split_elements("<< >>") == []
 
 
-def test_a_majority_is_counted_and_a_wrong_constant_refused():
+def test_derived_constants_are_computed_and_unknown_ones_refused():
     [spec] = specs.read_specs("quorumregister")
-    assert specs.constants_of(spec, spec.positions[-1], {"Nodes": "{a, b, c, d, e}"})["R"] == "3"
+    assert specs.resolve_constants(spec, spec.positions[-1], {"Nodes": "{a, b, c, d, e}"})["R"] == "3"
     [lease] = specs.read_specs("leasemargin")
-    assert specs.constants_of(lease, lease.positions[-1], {"Skew": "3"})["Margin"] == "6"
+    assert specs.resolve_constants(lease, lease.positions[-1], {"Skew": "3"})["Margin"] == "6"
     with pytest.raises(UsageError, match=r"QuorumRegister has no constant Nods[\s\S]*Nodes"):
-        specs.constants_of(spec, spec.positions[0], {"Nods": "{a}"})
+        specs.resolve_constants(spec, spec.positions[0], {"Nods": "{a}"})
 
 
 def test_tlc_finds_the_lost_event_and_none_where_appends_are_checked():
     try:
-        java, jar = specs.tools()
+        java, jar = specs.find_tlc()
     except SetupError as error:
         pytest.skip(str(error).partition("\n")[0])
     [spec] = specs.read_specs("eventappend")
     for position in spec.positions:
-        found = specs.check(spec, specs.constants_of(spec, position), java, jar)
+        found = specs.run_tlc(spec, specs.resolve_constants(spec, position), java, jar)
         assert (found.error, found.broken) == ("", position.broken)
         assert found.states > 10 and bool(found.steps) == position.broken
-    assert specs.check(spec, specs.constants_of(spec, position, {"Checked": "MAYBE"}), java, jar).error
+    assert specs.run_tlc(spec, specs.resolve_constants(spec, position, {"Checked": "MAYBE"}), java, jar).error
 
 
-def test_what_is_missing_is_said(monkeypatch):
+def test_unknown_spec_and_missing_tools_are_reported(monkeypatch):
     with pytest.raises(UsageError, match=r"there is no spec 'Raft'[\s\S]*QuorumRegister"):
         specs.read_specs("Raft")
     monkeypatch.setattr(shutil, "which", lambda name: None)
     with pytest.raises(SetupError, match="no java on PATH"):
-        specs.tools()
+        specs.find_tlc()
     monkeypatch.setattr(shutil, "which", lambda name: "/bin/java")
     monkeypatch.setenv("TLA2TOOLS", "/nowhere/tla2tools.jar")
     with pytest.raises(SetupError, match=r"was not found at /nowhere"):
-        specs.tools()
+        specs.find_tlc()
 
 
 def test_the_specs_are_found_from_any_folder(tmp_path):

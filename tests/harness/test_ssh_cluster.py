@@ -11,18 +11,18 @@ import pytest_asyncio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from splitbrain.harness.cluster import ClusterSpec, Ssh
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
-from splitbrain.harness.plane import ClockChange
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from splitbrain.harness.store.events import read_events
-from splitbrain.harness.target import Node, Service
-from testkit.harness.docker_target import Echo, ask
+from splitbrain.harness.core.protocols.target import Node, Service
+from testkit.harness.docker_target import Echo, query_node
 from testkit.harness.ssh_hosts import Hosts
-from testkit.nemeses.link_talk import Far
-from testkit.nemeses.link_talk import ask as measure
-from testkit.nemeses.tour import LASTING, TURNS, Tour
-from tests.harness.runs import begin, folder_of, gone, splitbrain, until_phase
-from tests.harness.ssh_clusters import ALL, KILL_ALL, said_by, why_not
+from testkit.nemeses.link_talk import EchoServer
+from testkit.nemeses.link_talk import measure_link as measure
+from testkit.nemeses.tour import LASTING_FAULTS, RESTART_FAULTS, Tour
+from tests.harness.runs import start_command, find_only_run, wait_until_false, splitbrain, wait_for_phase
+from tests.harness.ssh_clusters import ALL, KILL_ALL, run_doctor, check_docker
 
 SECOND = 1_000_000_000
 
@@ -31,7 +31,7 @@ pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
     pytest.mark.docker,
-    pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker"),
+    pytest.mark.skipif(bool(check_docker()), reason=check_docker() or "Docker"),
 ]
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: it enters the hosts' network namespaces")
@@ -45,7 +45,7 @@ def hosts(tmp_path_factory):
     made.close()
 
 
-def home_with(hosts, tmp_path, known="", key=True):
+def make_home(hosts, tmp_path, known="", key=True):
     """Create another HOME with the same keys and different known hosts."""
     ssh = tmp_path / ".ssh"
     ssh.mkdir()
@@ -57,11 +57,11 @@ def home_with(hosts, tmp_path, known="", key=True):
 
 
 def test_an_unknown_host_is_refused_until_it_is_accepted(hosts, tmp_path):
-    home, known = home_with(hosts, tmp_path), (hosts.home / ".ssh" / "known_hosts").read_text()
-    output, code = said_by(hosts, "--ssh-hosts", "n1", HOME=home)
+    home, known = make_home(hosts, tmp_path), (hosts.home / ".ssh" / "known_hosts").read_text()
+    output, code = run_doctor(hosts, "--ssh-hosts", "n1", HOME=home)
     assert code == 2 and "is not in" in output and "ssh-keyscan -p 22" in output and "--ssh-accept-new" in output, output
     assert "SHA256:" in output and (tmp_path / ".ssh" / "known_hosts").read_text() == ""
-    output, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home)
+    output, code = run_doctor(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home)
     assert code == 0, output
     assert (tmp_path / ".ssh" / "known_hosts").read_text() == known.splitlines(keepends=True)[0]
 
@@ -69,33 +69,33 @@ def test_an_unknown_host_is_refused_until_it_is_accepted(hosts, tmp_path):
 def test_a_changed_host_key_is_refused_even_if_new_ones_are_accepted(hosts, tmp_path):
     lines = (hosts.home / ".ssh" / "known_hosts").read_text().splitlines()
     swapped = f"{lines[0].split()[0]} {' '.join(lines[1].split()[1:])}\n"
-    output, code = said_by(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=home_with(hosts, tmp_path, swapped))
+    output, code = run_doctor(hosts, "--ssh-hosts", "n1", "--ssh-accept-new", HOME=make_home(hosts, tmp_path, swapped))
     assert code == 2 and "but known_hosts has" in output and "ssh-keygen -f" in output, output
 
 
-def test_who_is_let_in_by_nothing_gets_a_sentence(hosts, tmp_path):
-    home = home_with(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
-    output, code = said_by(hosts, "--ssh-hosts", "n2", HOME=home)
+def test_failed_login_gives_clear_error(hosts, tmp_path):
+    home = make_home(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
+    output, code = run_doctor(hosts, "--ssh-hosts", "n2", HOME=home)
     assert code == 2 and "op cannot log in to" in output and "--ssh-password env:NAME" in output, output
     key = Ed25519PrivateKey.generate()
     (tmp_path / "other").write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption()))
-    output, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "other", HOME=home)
+    output, code = run_doctor(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "other", HOME=home)
     assert code == 2 and f"any of these keys: {tmp_path / 'other'} check" in output, output
-    output, code = said_by(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "none", HOME=home)
+    output, code = run_doctor(hosts, "--ssh-hosts", "n2", "--ssh-key", tmp_path / "none", HOME=home)
     assert code == 2 and "none is not a file" in output, output
 
 
-def test_sudo_that_asks_is_a_sentence_and_a_password_lets_in(hosts, tmp_path):
-    output, code = said_by(hosts, "--ssh-hosts", "plain@n2")
+def test_sudo_password_prompt_gives_clear_error_and_password_login_works(hosts, tmp_path):
+    output, code = run_doctor(hosts, "--ssh-hosts", "plain@n2")
     assert code == 2 and "plain is not root" in output and "sudo asks for a password there" in output and "NOPASSWD" in output, output
-    home = home_with(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
-    output, code = said_by(hosts, "--ssh-hosts", "plain@n2", "--ssh-password", "env:SB_PW", HOME=home, SB_PW="not the one")
+    home = make_home(hosts, tmp_path, (hosts.home / ".ssh" / "known_hosts").read_text(), key=False)
+    output, code = run_doctor(hosts, "--ssh-hosts", "plain@n2", "--ssh-password", "env:SB_PW", HOME=home, SB_PW="not the one")
     assert "sudo asks for a password there" in output, output  # let in: it got as far as sudo
     assert "not the one" not in output
 
 
 def test_doctor_shows_each_hosts_faults_and_leaves_nothing(hosts):
-    output, code = said_by(hosts, "--ssh-hosts", ALL)
+    output, code = run_doctor(hosts, "--ssh-hosts", ALL)
     assert code == 0 and "3 can be used" in output and "n2: links nft set at the receiver" in output, output
     assert "n1: shape:loss userspace netem" in output and "n3: reset RST to both ends" in output, output
     assert "op, root by sudo" in output and "its clock is its host's" in output
@@ -110,7 +110,7 @@ def test_a_run_is_valid_with_every_fault_in_place_and_exercised_and_leaves_nothi
     faults = ["--nemesis", kinds, "--interval", str(interval), "--time-limit", str(length), "--healthy", "0.5", "--seed", "5"]
     done = splitbrain("run", "quorum_store", "--ssh-hosts", ALL, *faults, "--store", tmp_path / "store", env=hosts.env)
     assert done.returncode == 0, done.stdout + done.stderr
-    folder = folder_of(tmp_path / "store")
+    folder = find_only_run(tmp_path / "store")
     results = json.loads((folder / "results.json").read_text())
     assert results["valid"] is True
     ops = [json.loads(line) for line in (folder / "history.jsonl").read_text().splitlines()[1:]]
@@ -122,7 +122,7 @@ def test_a_run_is_valid_with_every_fault_in_place_and_exercised_and_leaves_nothi
     assert hosts.left() == []
 
 
-def running(hosts, store, seed="3"):
+def start_faulty_run(hosts, store, seed="3"):
     """Start a run, and return it once a fault is in effect and more are to come."""
     faults = [
         "--nemesis",
@@ -138,27 +138,27 @@ def running(hosts, store, seed="3"):
         "--seed",
         seed,
     ]
-    process = begin("run", "quorum_store", "--ssh-hosts", ALL, *faults, "--store", store, env=hosts.env)
-    folder = until_phase(store, "fault")
-    assert gone(lambda: b'"result":"injected"' not in (folder / "history.jsonl").read_bytes(), 15)
+    process = start_command("run", "quorum_store", "--ssh-hosts", ALL, *faults, "--store", store, env=hosts.env)
+    folder = wait_for_phase(store, "fault")
+    assert wait_until_false(lambda: b'"result":"injected"' not in (folder / "history.jsonl").read_bytes(), 15)
     return process, folder
 
 
-def test_a_lost_connection_ends_the_run_with_a_sentence_and_nothing_stays(hosts, tmp_path):
-    process, folder = running(hosts, tmp_path / "store")  # few ops: final reads of a node that is gone are tried for each key
+def test_lost_connection_is_reported_and_leaves_nothing(hosts, tmp_path):
+    process, folder = start_faulty_run(hosts, tmp_path / "store")  # few ops: final reads of a node that is gone are tried for each key
     hosts.run("n2", "for p in /proc/[0-9]*; do if tr '\\0' ' ' <$p/cmdline | grep -q '^sshd: op'; then kill -9 ${p#/proc/}; fi; done")
-    assert gone(lambda: b'"host-lost"' not in (folder / "events.jsonl").read_bytes(), 15)
+    assert wait_until_false(lambda: b'"host-lost"' not in (folder / "events.jsonl").read_bytes(), 15)
     process.send_signal(signal.SIGINT)  # no need to wait for the whole time limit: what is lost stays lost
     out, err = process.communicate(timeout=60)
     assert "Traceback" not in err and process.returncode in (2, 130), err
     lost = [event for event in read_events(folder / "events.jsonl") if event["event"] == "host-lost"]
     assert [event["node"] for event in lost] == ["n2"] and "connection to n2 was lost" in lost[0]["says"]
     assert "the connection to n2 was lost" in out + err
-    assert gone(hosts.left, 10), hosts.left()
+    assert wait_until_false(hosts.left, 10), hosts.left()
 
 
-def test_a_killed_harness_leaves_nothing_and_where_all_of_ours_were_killed_too_heal_finds_it(hosts, tmp_path):
-    process, _ = running(hosts, tmp_path / "store")
+def test_killed_harness_leaves_nothing_unless_agent_died_and_then_heal_cleans_up(hosts, tmp_path):
+    process, _ = start_faulty_run(hosts, tmp_path / "store")
     for _ in range(4):  # n3 is reached through n1, so new connections fail while the run partitions them
         done = splitbrain("heal", "--ssh-hosts", ALL, env=hosts.env)
         assert "ssh, n1: run" not in done.stdout, done.stdout  # a living run is left alone
@@ -172,7 +172,7 @@ def test_a_killed_harness_leaves_nothing_and_where_all_of_ours_were_killed_too_h
     hosts.python("n1", KILL_ALL)
     process.kill()
     process.wait()
-    assert gone(lambda: [line for line in hosts.left() if not line.startswith("n1: ")], 10), hosts.left()
+    assert wait_until_false(lambda: [line for line in hosts.left() if not line.startswith("n1: ")], 10), hosts.left()
     assert any("/var/tmp/splitbrain-" in line for line in hosts.left())
     done = splitbrain("heal", "--ssh-hosts", ALL, env=hosts.env)
     assert done.returncode == 0 and "ssh, n1: run " in done.stdout and "the directory /var/tmp/splitbrain-" in done.stdout, done.stdout
@@ -181,7 +181,7 @@ def test_a_killed_harness_leaves_nothing_and_where_all_of_ours_were_killed_too_h
     assert "nothing is left" in done.stdout.splitlines()[-1], done.stdout
 
 
-class Evil(Echo):
+class ShellInjectionTarget(Echo):
     """Echo, with names that a shell would take for commands."""
 
     def service(self, node, site):
@@ -197,7 +197,7 @@ async def cluster(hosts, tmp_path_factory):
     tmp, events = tmp_path_factory.mktemp("ssh"), []
     nodes = [Node(name, i) for i, name in enumerate(ALL.split(","))]
     spec = ClusterSpec(
-        Evil({}), {}, nodes, f"t{os.getpid()}", tmp / "logs", tmp / "work", lambda *e: events.append(e), print, ssh=Ssh((ALL,))
+        ShellInjectionTarget({}), {}, nodes, f"t{os.getpid()}", tmp / "logs", tmp / "work", lambda *e: events.append(e), print, ssh=Ssh((ALL,))
     )
     made = SshCluster(spec)
     made.events, made.logs = events, tmp / "logs"
@@ -205,7 +205,7 @@ async def cluster(hosts, tmp_path_factory):
         await made.up()
         await made.start(["n1", "n2", "n3"])
         for node in made.nodes:
-            await answers(made, node)
+            await wait_for_state(made, node)
         yield made
     finally:
         await made.down()
@@ -217,12 +217,12 @@ async def cluster(hosts, tmp_path_factory):
         assert hosts.left() == []
 
 
-async def answers(cluster, node, seconds=10):
+async def wait_for_state(cluster, node, seconds=10):
     """Return a node's state as soon as it responds."""
     deadline = time.monotonic() + seconds
     while True:
         try:
-            if output := await ask(cluster, node):
+            if output := await query_node(cluster, node):
                 return output
         except (OSError, TimeoutError):
             pass
@@ -231,10 +231,10 @@ async def answers(cluster, node, seconds=10):
 
 
 @in_loop
-async def test_nodes_run_as_the_user_who_logs_in_and_names_are_never_commands(cluster, hosts):
+async def test_nodes_run_as_login_user_without_shell_injection(cluster, hosts):
     ways = cluster.describe()["endpoints"]
     assert ways["n1"] == f"host address {hosts.addresses['n1']}:7000" and ways["n3"].startswith("through ssh 127.0.0.1:")
-    assert {(await answers(cluster, node))["env"] for node in cluster.nodes} == {"$(hello) `'\""}
+    assert {(await wait_for_state(cluster, node))["env"] for node in cluster.nodes} == {"$(hello) `'\""}
     evil = "a $(touch /tmp/pwned) `touch /tmp/pwned` ;' \" \\"
     assert (await cluster.exec("n2", ["printf", "%s", evil])).stdout == evil
     assert (await cluster.exec("n2", ["id", "-un"])).stdout == "op\n"
@@ -253,17 +253,17 @@ async def test_nodes_run_as_the_user_who_logs_in_and_names_are_never_commands(cl
 
 
 @in_loop
-async def test_a_clock_and_a_kill_on_two_hosts_and_an_end_that_nobody_asked_for(cluster):
+async def test_clock_skew_kill_and_unexpected_exit(cluster):
     token = await cluster.plane.skew("1", {"n2": ClockChange(offset_ns=5 * SECOND)})
     assert token["in_place"], token
-    assert abs((await answers(cluster, cluster.nodes[1]))["skew_ns"] - 5 * SECOND) < SECOND // 100
-    assert abs((await answers(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100
+    assert abs((await wait_for_state(cluster, cluster.nodes[1]))["skew_ns"] - 5 * SECOND) < SECOND // 100
+    assert abs((await wait_for_state(cluster, cluster.nodes[0]))["skew_ns"]) < SECOND // 100
     assert (await cluster.plane.kill("2", ["n1"]))["in_place"] and not (await cluster.status("n1")).running
     healed = await cluster.plane.heal()
     assert healed["healed"] and all(each["exercised"] for each in healed["tokens"].values()), healed
-    assert (await answers(cluster, cluster.nodes[0]))["starts"] == 2
+    assert (await wait_for_state(cluster, cluster.nodes[0]))["starts"] == 2
     assert not [fields for kind, fields in cluster.events if kind == "unexpected-exit"]
-    await ask(cluster, cluster.nodes[0], "die")
+    await query_node(cluster, cluster.nodes[0], "die")
     deadline = time.monotonic() + 5
     while not (found := [fields for kind, fields in cluster.events if kind == "unexpected-exit"]):
         assert time.monotonic() < deadline
@@ -275,8 +275,8 @@ async def test_a_clock_and_a_kill_on_two_hosts_and_an_end_that_nobody_asked_for(
 
 
 @in_loop
-async def test_every_other_fault_is_seen_by_the_nodes_and_over_afterwards(cluster):
-    faults = [*LASTING, *TURNS]
+async def test_remaining_faults_affect_nodes_and_are_undone(cluster):
+    faults = [*LASTING_FAULTS, *RESTART_FAULTS]
     assert [row["fault"] async for row in Tour(cluster).rows(faults)] == faults
 
 
@@ -285,22 +285,22 @@ async def test_a_partition_holds_between_all_hosts_and_their_jump_host_and_we_st
     pairs = [(a, b) for a in ALL.split(",") for b in ALL.split(",") if a != b]
     evidence = await cluster.plane.cut("5", pairs)
     assert evidence["in_place"] and {pair["proof"] for pair in evidence["pairs"]} == {"probe"}, evidence
-    before = [(await answers(cluster, node))["heard"] for node in cluster.nodes]
+    before = [(await wait_for_state(cluster, node))["heard"] for node in cluster.nodes]
     await asyncio.sleep(0.3)
-    after = [(await answers(cluster, node))["heard"] for node in cluster.nodes]  # n3 through ssh: its connection comes from n1
+    after = [(await wait_for_state(cluster, node))["heard"] for node in cluster.nodes]  # n3 through ssh: its connection comes from n1
     assert before == after
     figures = await cluster.plane.undo("5")
     assert figures["exercised"] and figures["in_place"] and not figures["idle"], figures
     await asyncio.sleep(0.2)
-    healed = [(await answers(cluster, node))["heard"] for node in cluster.nodes]
+    healed = [(await wait_for_state(cluster, node))["heard"] for node in cluster.nodes]
     assert all(was.get(peer, 0) < now[peer] for was, now in zip(after, healed, strict=True) for peer in now)
 
 
 @needs_root
 @in_loop
-async def test_links_are_worse_as_asked_and_our_own_way_through_a_jump_host_is_not(cluster, hosts):
+async def test_link_degradation_spares_harness_connection_through_jump_host(cluster, hosts):
     there, address = hosts.enter("n1"), hosts.addresses["n3"]
-    with Far(hosts.enter("n3"), address):
+    with EchoServer(hosts.enter("n3"), address):
 
         async def udp(number):
             return await asyncio.to_thread(measure, there, address, "udp", number)
@@ -313,7 +313,7 @@ async def test_links_are_worse_as_asked_and_our_own_way_through_a_jump_host_is_n
         dead = await cluster.plane.shape("7", both, loss=1.0)
         assert dead["in_place"] and (await udp(20))["came"] == 0, dead
         # n3 is reached through n1: over the very link on which nothing else arrives
-        assert (await cluster.exec("n3", ["hostname"])).stdout == "n3\n" and await ask(cluster, cluster.nodes[2])
+        assert (await cluster.exec("n3", ["hostname"])).stdout == "n3\n" and await query_node(cluster, cluster.nodes[2])
         for token in ("7", "6"):
             figures = await cluster.plane.undo(token)
             assert figures["in_place"] and figures["exercised"], figures
@@ -327,7 +327,7 @@ async def test_a_reset_ends_connections_between_hosts_at_both_ends_but_not_ours(
     talk = "import socket\ns = socket.create_connection(({!r}, {}))\nprint('on', flush=True)\n"
     talk += "try: print(s.recv(1))\nexcept OSError as error: print(type(error).__name__)"
     address = hosts.addresses["n3"]
-    with Far(hosts.enter("n3"), address):
+    with EchoServer(hosts.enter("n3"), address):
         command = [*hosts.enter("n1"), "python3", "-c", talk.format(address, 9100)]
         talker = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
         assert await talker.stdout.readline() == b"on\n"

@@ -7,21 +7,21 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.cluster import ClusterSpec, Ssh
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
-from splitbrain.harness.planes.disks import OWN_VOLUME
-from splitbrain.harness.target import Node
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
-from testkit.harness.ssh_hosts import Hosts, until_said
-from testkit.nemeses.disk_lab import why_not as why_no_disk
-from tests.harness.runs import begin, gone, splitbrain, until_phase
-from tests.harness.ssh_clusters import ALL, KILL_ALL, said_by, why_not
+from testkit.harness.ssh_hosts import Hosts, run_until_output
+from testkit.nemeses.disk_lab import skip_reason as why_no_disk
+from tests.harness.runs import start_command, wait_until_false, splitbrain, wait_for_phase
+from tests.harness.ssh_clusters import ALL, KILL_ALL, run_doctor, check_docker
 
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
     pytest.mark.docker,
-    pytest.mark.skipif(bool(why_not() or why_no_disk()), reason=why_not() or why_no_disk() or "Docker, loop devices"),
+    pytest.mark.skipif(bool(check_docker() or why_no_disk()), reason=check_docker() or why_no_disk() or "Docker, loop devices"),
 ]
 POWER = """
 [[line]]
@@ -41,7 +41,7 @@ def hosts(tmp_path_factory):
 
 def run_on(hosts, node="n1"):
     """Return the id of the only run that has a directory on a host."""
-    (folder,) = until_said(hosts.run, node, "ls -d /var/tmp/splitbrain-*", "/var/tmp/splitbrain-").split()
+    (folder,) = run_until_output(hosts.run, node, "ls -d /var/tmp/splitbrain-*", "/var/tmp/splitbrain-").split()
     return folder.rpartition("-")[2]
 
 
@@ -57,7 +57,7 @@ def devices(run, node=""):
 
 
 @pytest.mark.slow
-def test_a_power_cut_of_all_hosts_shows_a_store_that_does_not_sync(hosts, tmp_path):
+def test_power_fault_on_all_hosts_exposes_missing_fsync(hosts, tmp_path):
     (tmp_path / "schedule.toml").write_text(POWER)
     done = splitbrain("run", "quorum_store", "-o", "fsync=never", "--ssh-hosts", ALL, "--schedule", tmp_path / "schedule.toml",
                       "--healthy", 1, "--time-limit", 3, "--seed", 5, "--store", tmp_path / "store", "--json", env=hosts.env)  # fmt: skip
@@ -68,17 +68,17 @@ def test_a_power_cut_of_all_hosts_shows_a_store_that_does_not_sync(hosts, tmp_pa
 
 
 @pytest.mark.slow
-async def test_a_host_without_loop_devices_says_so_and_the_faults_are_refused_with_its_name(hosts, tmp_path, monkeypatch):
+async def test_disk_faults_are_refused_naming_the_host_without_loop_devices(hosts, tmp_path, monkeypatch):
     for name, value in hosts.env.items():
         monkeypatch.setenv(name, value)
     nodes = [Node("n1", 0), Node("n2", 1)]
     spec = ClusterSpec(
-        Echo({}), {}, nodes, f"l{os.getpid()}", tmp_path, tmp_path, lambda *_: None, print, ssh=Ssh((ALL,)), needs=OWN_VOLUME
+        Echo({}), {}, nodes, f"l{os.getpid()}", tmp_path, tmp_path, lambda *_: None, print, ssh=Ssh((ALL,)), needs=EFFECTS_NEEDING_VOLUME
     )
     cluster = SshCluster(spec)
     hosts.run("n2", "mv /dev/loop-control /dev/away")
     try:
-        said, code = said_by(hosts, "--ssh-hosts", "n1,n2")
+        said, code = run_doctor(hosts, "--ssh-hosts", "n1,n2")
         await cluster.up()
         mechanisms = await cluster.plane.mechanisms()
     finally:
@@ -98,22 +98,22 @@ exec nsenter --mount=/proc/$keeper/ns/mnt env SPLITBRAIN_RUN=RUN sh -c 'cd /var/
 
 
 @pytest.mark.slow
-def test_no_disk_stays_when_all_are_killed_and_heal_ends_who_still_holds_one(hosts, tmp_path):
+def test_no_disk_remains_after_kill_9_and_heal_kills_remaining_holders(hosts, tmp_path):
     faults = ["--nemesis", "power,disk_full", "--interval", 1, "--time-limit", 60, "--healthy", 0.5, "--rate", 20, "--seed", 3]
-    process = begin("run", "quorum_store", "--ssh-hosts", ALL, *faults, "--store", tmp_path / "store", env=hosts.env)
-    until_phase(tmp_path / "store", "fault")
+    process = start_command("run", "quorum_store", "--ssh-hosts", ALL, *faults, "--store", tmp_path / "store", env=hosts.env)
+    wait_for_phase(tmp_path / "store", "fault")
     run = run_on(hosts)
     assert len(devices(run)) == 3 and "/disk" not in hosts.run("n1", "cat /proc/mounts")  # nobody else on the host sees it
     hosts.containers["n1"].exec_run(["sh", "-c", LEFT_BEHIND.replace("=RUN", f"={run}").replace("-RUN/", f"-{run}/")], detach=True)
-    assert gone(lambda: "sleep" not in hosts.run("n1", "cat /proc/[0-9]*/comm"), 5)
+    assert wait_until_false(lambda: "sleep" not in hosts.run("n1", "cat /proc/[0-9]*/comm"), 5)
     process.send_signal(signal.SIGTSTP)  # so that it replaces no agent
     for node in ("n1", "n2"):
         hosts.python(node, KILL_ALL)
-    assert gone(lambda: devices(run, "n2"), 10), "its keeper, its agent and its service are dead"
+    assert wait_until_false(lambda: devices(run, "n2"), 10), "its keeper, its agent and its service are dead"
     process.kill()
     process.communicate()
-    assert gone(lambda: devices(run, "n3"), 10), "its keeper ended it"
+    assert wait_until_false(lambda: devices(run, "n3"), 10), "its keeper ended it"
     assert len(devices(run, "n1")) == 1
     done = splitbrain("heal", "--ssh-hosts", ALL, env=hosts.env)
     assert done.returncode == 0 and f"ssh, n1: run {run}: process " in done.stdout, done.stdout
-    assert gone(lambda: devices(run), 5) and hosts.left() == []
+    assert wait_until_false(lambda: devices(run), 5) and hosts.left() == []

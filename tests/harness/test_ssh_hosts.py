@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.clusters.ssh import keeper as ssh_keeper
-from splitbrain.harness.clusters.ssh.files import directory_of
+from splitbrain.harness.clusters.ssh import supervisor as ssh_keeper
+from splitbrain.harness.clusters.ssh.files import run_directory
 from splitbrain.harness.clusters.ssh.hosts import Host, parse_host, parse_hosts
-from splitbrain.harness.errors import UsageError
-from tests.harness.runs import gone
+from splitbrain.harness.core.errors import UsageError
+from tests.harness.runs import wait_until_false
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
         ("stage/db1", Host("stage/db1")),
     ],
 )
-def test_a_host_is_what_ssh_users_write(text, host):
+def test_host_syntax_is_parsed(text, host):
     assert parse_host(text) == host
 
 
@@ -62,13 +62,13 @@ def test_a_host_is_what_ssh_users_write(text, host):
         "h'1",
     ],
 )
-def test_what_cannot_be_a_host_is_refused_by_name(text):
+def test_invalid_host_is_refused_by_name(text):
     with pytest.raises(UsageError) as error:
         parse_host(text)
     assert repr(text) in error.value.seen and error.value.way_out
 
 
-def test_hosts_come_from_words_and_files(tmp_path):
+def test_hosts_come_from_options_and_files(tmp_path):
     file = tmp_path / "hosts"
     file.write_text("# three\nop@h2:2222  # the second\n\nh3=10.0.0.3\n")
     assert parse_hosts(["h1, h4", f"@{file}"]) == [Host("h1"), Host("h4"), Host("h2", "op", 2222), Host("h3", address="10.0.0.3")]
@@ -92,23 +92,23 @@ def test_hosts_come_from_words_and_files(tmp_path):
         (["--ssh-hosts", "h1", "--ssh-password", "env:NO_SUCH"], "NO_SUCH, which is not set"),
     ],
 )
-def test_the_command_line_says_what_is_missing(arguments, says, tmp_path, capsys):
+def test_command_line_errors_say_what_is_missing(arguments, says, tmp_path, capsys):
     code = main(["run", "quorum_store", *arguments, "--store", str(tmp_path / "store")])
     shown = capsys.readouterr().err
     assert (code, says in shown) == (254, True), shown
     assert not (tmp_path / "store").exists() and "hunter2" not in shown
 
 
-def test_addresses_of_this_machine_are_read_without_any_tool():
-    found = ssh_keeper.addresses()
+def test_host_addresses_are_read_without_external_tools():
+    found = ssh_keeper.host_addresses()
     assert all(not address.startswith("127.") for address in found) and found == sorted(set(found))
 
 
-class Keeper:
+class LocalSupervisor:
     """A supervisor process running on this machine."""
 
     def __init__(self):
-        self.directory = Path(directory_of(f"test{secrets.token_hex(4)}"))
+        self.directory = Path(run_directory(f"test{secrets.token_hex(4)}"))
         self.directory.mkdir()
         argv = [sys.executable, "-I", "-u", ssh_keeper.__file__, str(self.directory), "root"]
         self.process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
@@ -142,7 +142,7 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="a keeper is root: it 
 
 @pytest.fixture
 def keeper():
-    made = Keeper()
+    made = LocalSupervisor()
     yield made
     made.process.stdin.close()
     made.process.wait(10)
@@ -150,10 +150,10 @@ def keeper():
 
 
 @needs_root
-def test_output_and_ends_are_told_and_a_kill_takes_everything_below(keeper):
+def test_output_and_exits_are_reported_and_kill_takes_all_descendants(keeper):
     assert keeper.start("echo hello; (setsid sh -c 'sleep 300' &) ; exec sleep 301")["ok"] == {"started": True}
     assert keeper.wait_for(lambda line: "log" in line)["log"] == ["hello"]
-    gone(lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5)  # two short-lived shells run at first
+    wait_until_false(lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5)  # two short-lived shells run at first
     pids = keeper.running()["pids"]
     assert len(pids) == 3 and keeper.start("true")["ok"] == {"started": False}  # it runs: left alone
     assert "ok" in keeper.ask("kill")
@@ -163,14 +163,14 @@ def test_output_and_ends_are_told_and_a_kill_takes_everything_below(keeper):
 
 
 @needs_root
-def test_an_end_that_nobody_asked_for_is_told_as_such_with_its_last_words_before(keeper):
+def test_unexpected_exit_is_reported_after_the_last_output(keeper):
     keeper.start("echo last words; exit 3")
     assert keeper.wait_for(lambda line: "exit" in line) == {"exit": 3, "asked": False}
     assert {"log": ["last words"]} in keeper.said[: keeper.said.index({"exit": 3, "asked": False})]
 
 
 @needs_root
-def test_a_stop_is_graceful_where_the_service_is_and_a_kill_where_it_is_not(keeper):
+def test_stop_is_graceful_and_falls_back_to_kill(keeper):
     keeper.start("trap 'echo bye; exit 0' TERM; echo up; while :; do sleep 0.05; done")
     keeper.wait_for(lambda line: line.get("log") == ["up"])
     assert keeper.ask("stop", limit_s=5)["ok"] == {"late": False}
@@ -180,7 +180,7 @@ def test_a_stop_is_graceful_where_the_service_is_and_a_kill_where_it_is_not(keep
 
 
 @needs_root
-def test_evil_names_are_names(keeper):
+def test_file_names_with_shell_syntax_are_not_executed(keeper):
     evil = "a $(touch pwned) `id` ;' \" \\ x"
     keeper.start("exec sleep 300", **{evil: "content"})
     assert (keeper.directory / "conf" / evil).read_text() == "content"
@@ -193,10 +193,10 @@ def test_evil_names_are_names(keeper):
 
 
 @needs_root
-def test_when_its_words_end_nothing_stays():
-    keeper = Keeper()
+def test_closing_stdin_removes_processes_and_directory():
+    keeper = LocalSupervisor()
     keeper.start("(setsid sh -c 'sleep 302' &); exec sleep 303")
-    gone(lambda: len(keeper.running()["pids"]) < 2, 5)
+    wait_until_false(lambda: len(keeper.running()["pids"]) < 2, 5)
     pids = keeper.running()["pids"]
     keeper.process.stdin.close()
     assert keeper.process.wait(10) == 0
@@ -204,12 +204,12 @@ def test_when_its_words_end_nothing_stays():
 
 
 @needs_root
-def test_a_killed_keeper_takes_its_service_along():
-    keeper = Keeper()
+def test_service_dies_with_a_killed_supervisor():
+    keeper = LocalSupervisor()
     keeper.start("exec sleep 304")
     (pid,) = keeper.running()["pids"]
     keeper.process.kill()
     keeper.process.wait()
-    assert gone(lambda: os.path.exists(f"/proc/{pid}") and b" Z " not in Path(f"/proc/{pid}/stat").read_bytes(), 5)
+    assert wait_until_false(lambda: os.path.exists(f"/proc/{pid}") and b" Z " not in Path(f"/proc/{pid}/stat").read_bytes(), 5)
     time.sleep(0)
     shutil.rmtree(keeper.directory)

@@ -11,20 +11,20 @@ import time
 import paramiko
 import pytest
 
-from splitbrain.harness.cluster import Ssh
+from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh import config as ssh_config
-from splitbrain.harness.clusters.ssh import known as ssh_known
+from splitbrain.harness.clusters.ssh import known_hosts as ssh_known
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.clusters.ssh.hosts import parse_host
-from splitbrain.harness.errors import SplitbrainError
-from tests.harness.sshd import PASSPHRASE, Lab, why_not
+from splitbrain.harness.core.errors import SplitbrainError
+from tests.harness.sshd import PASSPHRASE, SshSandbox, check_openssh
 
-pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(bool(why_not()), reason=why_not() or "sshd")]
+pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(bool(check_openssh()), reason=check_openssh() or "sshd")]
 
 
 @pytest.fixture(scope="module")
 def module_lab(tmp_path_factory):
-    made = Lab(tmp_path_factory.mktemp("ssh"))
+    made = SshSandbox(tmp_path_factory.mktemp("ssh"))
     try:
         for name in ("id", "host", "other", "stranger", *(f"wrong{number}" for number in range(7))):
             made.key(name)
@@ -64,21 +64,21 @@ def reach(host="h", **options):
         connection.close()
 
 
-def do(lab, command):
+def run_as_user(lab, command):
     """Run a command as the user would type it."""
     subprocess.run(["sh", "-ec", command], env=lab.env(), check=True, capture_output=True, timeout=30)
 
 
-def test_an_unknown_host_is_let_through_once_its_key_was_scanned(lab):
+def test_unknown_host_is_accepted_after_its_key_is_scanned(lab):
     lab.write(config(lab))
     said = reach()
     assert "(ssh-ed25519 SHA256:" in said and f"is not in {lab.home}/.ssh/known_hosts" in said, said
-    do(lab, re.search(r"then: (ssh-keyscan .*?);", said)[1])
+    run_as_user(lab, re.search(r"then: (ssh-keyscan .*?);", said)[1])
     assert reach() == ""
 
 
 @pytest.mark.parametrize("line", ["HostKeyAlias db", "ProxyCommand nc %h %p"])
-def test_where_a_scan_cannot_help_the_line_itself_is_given(lab, line):
+def test_hint_gives_the_known_hosts_line_when_keyscan_cannot_work(lab, line):
     if line.startswith("Proxy"):
         (lab.folder / "nc.py").write_text(
             "import os, socket, sys, threading\ns = socket.create_connection((sys.argv[1], int(sys.argv[2])))\n"
@@ -87,20 +87,20 @@ def test_where_a_scan_cannot_help_the_line_itself_is_given(lab, line):
         )
         line = line.replace("nc", f"python3 {lab.folder}/nc.py")
     lab.write(config(lab, line))
-    do(lab, re.search(r"then: (echo .*? >> \S+);", reach())[1])
+    run_as_user(lab, re.search(r"then: (echo .*? >> \S+);", reach())[1])
     assert reach() == ""
 
 
-def test_a_changed_key_is_told_with_its_line_and_can_be_replaced(lab):
+def test_changed_key_is_reported_with_its_line_and_can_be_replaced(lab):
     lab.write(config(lab), f"# mine\nx,[127.0.0.1]:{lab.port} {lab.public('stranger')}\n")
     said = reach(accept_new=True)
     assert "but known_hosts has SHA256:" in said and "known_hosts line 2" in said and "is intercepted" in said, said
-    do(lab, re.search(r"reinstalled: (ssh-keygen .*?), then", said)[1])
-    do(lab, re.search(r"then (ssh-keyscan .*?)\.?$", said)[1])
+    run_as_user(lab, re.search(r"reinstalled: (ssh-keygen .*?), then", said)[1])
+    run_as_user(lab, re.search(r"then (ssh-keyscan .*?)\.?$", said)[1])
     assert reach() == ""
 
 
-def test_a_changed_key_that_ssh_would_let_through_is_let_through_and_told(lab):
+def test_changed_key_is_accepted_with_a_note_if_ssh_would_accept_it(lab):
     lab.write(config(lab, "StrictHostKeyChecking no"), f"[127.0.0.1]:{lab.port} {lab.public('stranger')}\n")
     assert "accepted, because your ssh configuration has StrictHostKeyChecking no" in reach()
 
@@ -110,7 +110,7 @@ def test_a_revoked_key_is_refused_whatever_the_configuration_says(lab):
     assert "is revoked: " in reach(accept_new=True)
 
 
-def test_a_new_key_is_written_after_a_torn_last_line(lab):
+def test_new_key_is_appended_after_a_line_without_newline(lab):
     lab.write(config(lab), "x ssh-ed25519 AAAA")
     assert "was not known: its key SHA256:" in reach(accept_new=True)
     lines = (lab.home / ".ssh" / "known_hosts").read_text().splitlines()
@@ -119,7 +119,7 @@ def test_a_new_key_is_written_after_a_torn_last_line(lab):
 
 
 @pytest.mark.parametrize("key", ["locked", "pem"])
-def test_a_locked_key_is_told_and_its_passphrase_opens_it(lab, key, monkeypatch):
+def test_encrypted_key_is_reported_and_its_passphrase_unlocks_it(lab, key, monkeypatch):
     lab.write(config(lab, key=key), (lab.home / ".ssh" / "known_hosts").read_text())
     said = reach()
     assert f"{lab.folder / key} has a passphrase" in said and "--ssh-password env:NAME with its passphrase" in said, said
@@ -130,7 +130,7 @@ def test_a_locked_key_is_told_and_its_passphrase_opens_it(lab, key, monkeypatch)
     assert reach(password="env:PHRASE", key=str(lab.folder / key)) == ""
 
 
-def test_a_key_by_option_may_be_in_the_agent_or_only_its_public_half_on_disk(lab, monkeypatch):
+def test_key_option_works_with_the_private_key_only_in_the_agent(lab, monkeypatch):
     (lab.folder / "bare.pub").write_text((lab.folder / "id.pub").read_text())
     monkeypatch.setenv("SSH_AUTH_SOCK", str(lab.agent(*(f"wrong{number}" for number in range(7)), "id", "locked")))
     lab.write(config(lab, key=""), (lab.home / ".ssh" / "known_hosts").read_text())
@@ -142,7 +142,7 @@ def test_a_key_by_option_may_be_in_the_agent_or_only_its_public_half_on_disk(lab
     assert "harder is not a file" in reach(key=str(lab.folder / "harder"))
 
 
-def test_a_security_key_on_disk_is_told_to_need_the_agent(lab):
+def test_security_key_is_reported_to_need_the_agent(lab):
     parts = (b"sk-ssh-ed25519@openssh.com", b"k" * 32, b"ssh:")
     blob = b"".join(len(part).to_bytes(4, "big") + part for part in parts)
     (lab.folder / "hard.pub").write_text(f"{parts[0].decode()} {base64.b64encode(blob).decode()}\n")
@@ -152,7 +152,7 @@ def test_a_security_key_on_disk_is_told_to_need_the_agent(lab):
     assert f"{lab.folder}/hard belongs to a security key" in said and "Way out: ssh-add the key" in said, said
 
 
-def test_two_keys_are_shown_to_a_host_that_wants_two(lab):
+def test_host_that_requires_two_keys_gets_both(lab):
     port = lab.sshd("AuthenticationMethods publickey,publickey", lets_in=("id", "other"))
     known = f"[127.0.0.1]:{port} {lab.public('host')}\n"
     lab.write(config(lab, f"IdentityFile {lab.folder}/other", port=port), known)
@@ -161,7 +161,7 @@ def test_two_keys_are_shown_to_a_host_that_wants_two(lab):
     assert "with any of these keys" in reach()
 
 
-def test_an_address_of_version_six_is_known_by_its_own_name(lab):
+def test_ipv6_host_is_found_in_known_hosts(lab):
     try:
         socket.create_server(("::1", 0), family=socket.AF_INET6).close()
     except OSError:
@@ -171,14 +171,14 @@ def test_an_address_of_version_six_is_known_by_its_own_name(lab):
     assert reach(f"{lab.user}@[::1]:{port}") == ""
 
 
-def test_a_host_whose_ciphers_nobody_here_speaks_gets_a_sentence(lab):
+def test_unsupported_ciphers_give_a_clear_error(lab):
     port = lab.sshd("Ciphers chacha20-poly1305@openssh.com")
     lab.write(config(lab, port=port), f"[127.0.0.1]:{port} {lab.public('host')}\n")
     said = reach()
     assert "has no ssh algorithm that Splitbrain supports" in said and "Ciphers +aes256-ctr" in said, said
 
 
-def test_files_under_another_home_than_the_passwd_files_are_found(lab):
+def test_ssh_files_are_found_under_a_different_home(lab):
     ssh = lab.home / ".ssh"
     (ssh / "more").mkdir(exist_ok=True)
     (ssh / "more" / "db").write_text(f"Host h\n  Port {lab.port}\n  HostName 127.0.0.1\n  User {lab.user}\n")
@@ -196,15 +196,15 @@ def test_files_under_another_home_than_the_passwd_files_are_found(lab):
         (ssh / "id_ed25519").unlink()
 
 
-def test_where_home_has_no_ssh_folder_it_is_where_ssh_itself_looks(lab, tmp_path, monkeypatch):
+def test_passwd_home_is_used_if_home_has_no_ssh_folder(lab, tmp_path, monkeypatch):
     monkeypatch.setattr(ssh_config, "_passwd_home", lambda: lab.home)
     monkeypatch.setenv("HOME", str(tmp_path))
-    assert ssh_config.home() == lab.home
+    assert ssh_config.ssh_home() == lab.home
     (tmp_path / ".ssh").mkdir()
-    assert ssh_config.home() == tmp_path
+    assert ssh_config.ssh_home() == tmp_path
 
 
-def test_without_the_ssh_program_we_read_what_we_can_and_say_what_not(lab, tmp_path, monkeypatch):
+def test_without_ssh_the_config_is_parsed_and_unsupported_lines_are_reported(lab, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", str(tmp_path))
     assert reach() == ""
     known = (lab.home / ".ssh" / "known_hosts").read_text()
@@ -216,16 +216,16 @@ def test_without_the_ssh_program_we_read_what_we_can_and_say_what_not(lab, tmp_p
     assert "cannot be used without the ssh program" in reach()
 
 
-def test_a_configuration_that_ssh_refuses_or_that_never_ends_is_a_sentence(lab, monkeypatch):
+def test_invalid_or_hanging_ssh_config_gives_a_clear_error(lab, monkeypatch):
     lab.write("Host h\n  Sorcery yes\n")
     said = reach()
     assert "ssh refuses its own configuration for h" in said and f"{lab.home}/.ssh/config" in said and "line 2" in said, said
-    monkeypatch.setattr(ssh_config, "ANSWER_S", 0.3)
+    monkeypatch.setattr(ssh_config, "SSH_QUERY_TIMEOUT_S", 0.3)
     lab.write('Match exec "sleep 5"\n  Port 1\n')
     assert "did not answer within 0.3 s" in reach()
 
 
-class Asking(paramiko.ServerInterface):
+class PasswordServer(paramiko.ServerInterface):
     """A host that asks for a password, by one of the two methods."""
 
     def __init__(self, method):
@@ -245,7 +245,7 @@ class Asking(paramiko.ServerInterface):
 
 
 @pytest.mark.parametrize("method", ["password", "keyboard-interactive"])
-def test_a_password_is_given_in_the_way_that_the_host_asks_for(lab, method, monkeypatch):
+def test_password_is_sent_by_the_method_that_the_host_asks_for(lab, method, monkeypatch):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
 
@@ -257,7 +257,7 @@ def test_a_password_is_given_in_the_way_that_the_host_asks_for(lab, method, monk
                     return
                 transport = paramiko.Transport(talk)
                 transport.add_server_key(paramiko.Ed25519Key.from_private_key_file(str(lab.folder / "host")))
-                transport.start_server(server=Asking(method))
+                transport.start_server(server=PasswordServer(method))
 
         threading.Thread(target=serve, daemon=True).start()
         lab.write(config(lab, port=port), f"[127.0.0.1]:{port} {lab.public('host')}\n")
@@ -274,7 +274,7 @@ def test_a_password_is_given_in_the_way_that_the_host_asks_for(lab, method, monk
 @pytest.mark.parametrize(
     ("says", "told"), [(b"", "is not an sshd"), (b"HTTP/1.1 400\r\n\r\n", "is not an sshd"), (b"SSH-2.0-x\r\n", "it disconnected")]
 )
-def test_what_is_no_sshd_is_told_as_such(lab, says, told):
+def test_server_that_is_not_an_sshd_is_reported(lab, says, told):
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve():
@@ -287,23 +287,23 @@ def test_what_is_no_sshd_is_told_as_such(lab, says, told):
         assert told in reach()
 
 
-def test_where_no_file_is_to_know_hosts_the_way_out_is_to_name_one(lab):
+def test_hint_asks_for_a_known_hosts_file_if_none_is_configured(lab):
     lab.write(config(lab, "UserKnownHostsFile none"))
     said = reach()
     assert "is not in any file of known hosts" in said and "UserKnownHostsFile in your ssh configuration" in said, said
 
 
-def test_long_files_of_known_hosts_take_no_long_time(lab):
+def test_long_known_hosts_file_is_read_quickly(lab):
     hashed = "|1|" + "|".join([base64.b64encode(b"x" * 20).decode()] * 2)
     lines = [f"{hashed} {lab.public('host')}\n", f"db,*.example,10.0.0.1 {lab.public('host')}\n", f"db1,10.0.0.1 {lab.public('host')}\n"]
     began = time.process_time()
-    assert list(ssh_known.read("".join(lines) * 30000, "[127.0.0.1]:22", "x")) == []
+    assert list(ssh_known.parse_known_hosts("".join(lines) * 30000, "[127.0.0.1]:22", "x")) == []
     assert time.process_time() - began < 2
 
 
 @pytest.mark.parametrize("authority", ["ed25519", "ecdsa", "rsa"])
 @pytest.mark.parametrize("host", ["ed25519", "ecdsa", "rsa"])
-def test_certificates_of_all_kinds_count_for_hosts_and_for_us(lab, host, authority):
+def test_all_certificate_types_work_for_hosts_and_users(lab, host, authority):
     signer, key = lab.key(f"authority-{authority}", kind=authority), lab.key(f"{host}-by-{authority}", kind=host)
     mine = lab.key(f"my-{host}-by-{authority}", kind=host)
     lab.run("ssh-keygen", "-q", "-s", signer, "-I", "host", "-h", "-n", "127.0.0.?", f"{key}.pub")
@@ -321,7 +321,7 @@ def test_certificates_of_all_kinds_count_for_hosts_and_for_us(lab, host, authori
         (("-h", "-n", "127.0.0.1", "-V", "20900101:20910101"), "it is valid from 20"),
     ],
 )
-def test_a_certificate_that_proves_nothing_is_told_with_the_reason(lab, options, told):
+def test_invalid_certificate_is_reported_with_the_reason(lab, options, told):
     key = lab.key(f"host-{len(told)}")
     lab.run("ssh-keygen", "-q", "-s", lab.key("authority"), "-I", "host", *options, f"{key}.pub")
     port = lab.sshd(f"HostCertificate {key}-cert.pub", host_keys=(key.name,))
@@ -329,13 +329,13 @@ def test_a_certificate_that_proves_nothing_is_told_with_the_reason(lab, options,
     assert told in reach() and lab.by_ssh("h")
 
 
-def test_a_user_whose_name_a_shell_would_run_is_refused(lab):
+def test_user_name_with_shell_syntax_is_refused(lab):
     said = reach(f"$(touch${{IFS}}{lab.folder}/pwned)@h")
     assert "is not" in said and not (lab.folder / "pwned").exists()
     assert "is not a user name" in reach(user="x;y")
 
 
-def test_files_that_cannot_be_are_passed_over(lab):
+def test_unusable_files_are_skipped(lab):
     odd = [
         "IdentityFile ~no-such-user/key",
         f"IdentityFile /{'x' * 300}",
@@ -347,11 +347,11 @@ def test_files_that_cannot_be_are_passed_over(lab):
     assert reach() == ""
 
 
-def test_who_may_not_try_keys_is_told_so(lab):
+def test_disabled_key_authentication_is_reported(lab):
     lab.write(config(lab, "PubkeyAuthentication no"), (lab.home / ".ssh" / "known_hosts").read_text())
     assert "your ssh configuration keeps keys from being tried" in reach()
 
 
-def test_a_host_behind_a_local_one_is_not_local(lab):
+def test_host_behind_a_local_jump_host_is_not_local(lab):
     lab.write(f"Host h\n  ProxyJump jump\nMatch all\n  NoHostAuthenticationForLocalhost yes\n{config(lab)}")
     assert reach("jump") == "" and "is not in" in reach() and lab.by_ssh("h")

@@ -4,18 +4,18 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.cli import run_command
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.judge.findings import findings_of
-from splitbrain.harness.judge.known import Asked, known_of
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find
-from splitbrain.harness.report.text import next_steps
-from splitbrain.harness.setup import make_target, promised, workload_class
+from splitbrain.harness.check.findings import read_findings
+from splitbrain.harness.check.known_findings import RunArguments, match_known_finding
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.report.text import list_next_steps
+from splitbrain.harness.store.resolve import make_target, get_promised_model, load_workload_class
 from splitbrain.harness.store.plan import write_plan
 from splitbrain.harness.store.results import Results
 
-FINDINGS = {finding.name: finding for finding in findings_of(find("findings", "shipped"))}
+FINDINGS = {finding.name: finding for finding in read_findings(find("findings", "shipped"))}
 
 
 @pytest.fixture
@@ -23,43 +23,43 @@ def planned(monkeypatch):
     """A function that returns the plan of a command line without running it."""
     plans = []
     monkeypatch.setattr(run_command, "run_and_report", lambda plan, *_, **__: plans.append(plan) or 0)
-    monkeypatch.setattr(run_command, "_take_measured", lambda plan: None)
+    monkeypatch.setattr(run_command, "_apply_measured_failover", lambda plan: None)
 
     def plan_of(words):
         assert main(list(words)) == 0
         plan = plans.pop()
-        plan.workload = workload_class(plan, make_target(plan)).name
+        plan.workload = load_workload_class(plan, make_target(plan)).name
         return plan
 
     return plan_of
 
 
-def experiment(plan):
+def extract_settings(plan):
     """Return what decides a run's verdict: the system and its settings, the workload, the faults and the consistency model."""
     target = make_target(plan)
-    workload = workload_class(plan, target)
+    workload = load_workload_class(plan, target)
     options = read_options(workload.options, plan.workload_options, "workload")
-    model = plan.consistency or promised(target, workload, options) or workload.model
+    model = plan.consistency or get_promised_model(target, workload, options) or workload.model
     return plan.target, dict(target.opt), plan.nodes, workload.name, options, plan.schedule, plan.nemesis, model
 
 
-def suggested(folder, planned, finding, *more):
+def get_suggestion(folder, planned, finding, *more):
     """Return the arguments suggested after the finding's risky run, with the extra arguments `more`, showed its anomalies."""
     plan = planned(["run", *finding.words("risky"), *more])
     folder.mkdir()
     write_plan(plan, folder / "plan.toml")
-    coverage = {"faults": {kind: {"exercised": 1} for kind in {*Asked(finding.risky).list_fault_kinds(), *plan.nemesis}}}
+    coverage = {"faults": {kind: {"exercised": 1} for kind in {*RunArguments(finding.risky).list_fault_kinds(), *plan.nemesis}}}
     results = Results(1, str(folder), False, counts=dict.fromkeys(finding.finds, 1), coverage=coverage)
-    results.known = known_of(plan, results)
+    results.known = match_known_finding(plan, results)
     assert results.known.name == finding.name
-    return shlex.split(dict(next_steps(folder, results))["try instead"])[1:]
+    return shlex.split(dict(list_next_steps(folder, results))["try instead"])[1:]
 
 
 @pytest.mark.parametrize("finding", FINDINGS.values(), ids=FINDINGS)
 def test_the_suggestion_of_each_finding_is_its_control(tmp_path, planned, finding):
-    words = suggested(tmp_path / "run", planned, finding)
+    words = get_suggestion(tmp_path / "run", planned, finding)
     assert words[1] == str(tmp_path / "run")
-    assert experiment(planned(words)) == experiment(planned(["run", *finding.words("safe")]))
+    assert extract_settings(planned(words)) == extract_settings(planned(["run", *finding.words("safe")]))
 
 
 @pytest.mark.parametrize(
@@ -73,5 +73,5 @@ def test_the_suggestion_of_each_finding_is_its_control(tmp_path, planned, findin
     ],
 )
 def test_no_replay_is_suggested_where_the_setting_was_never_tried(tmp_path, planned, name, more):
-    words = suggested(tmp_path / "run", planned, FINDINGS[name], *more)
-    assert experiment(planned(words)) == experiment(planned(["run", *FINDINGS[name].words("safe")]))
+    words = get_suggestion(tmp_path / "run", planned, FINDINGS[name], *more)
+    assert extract_settings(planned(words)) == extract_settings(planned(["run", *FINDINGS[name].words("safe")]))

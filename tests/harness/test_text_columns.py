@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.formats.text_objects import METHODS, read_large, read_lines
 
 HEADERS = {"queue": "queue", "stack": "stack", "priority-queue": "priorityqueue", "deque": "deque", "set-object": "set"}
 
 
-def drawn(rng, object_):
+def generate_text(rng, object_):
     lines = [f"# {HEADERS[object_]}"]
     for _ in range(rng.randint(1, 12)):
         start = rng.randrange(20)
@@ -23,7 +23,7 @@ def drawn(rng, object_):
     return "".join(line + "\n" for line in lines).encode()
 
 
-def ordinary(data):
+def read_general(data):
     try:
         return read_lines(Path("h"), data)
     except (HistoryError, UnicodeDecodeError):
@@ -31,15 +31,15 @@ def ordinary(data):
 
 
 @pytest.mark.parametrize("object_", HEADERS)
-def test_columns_hold_what_the_ordinary_reader_reads(object_):
+def test_columns_match_general_reader(object_):
     taken = 0
     for seed in range(300):
         rng = random.Random(f"{object_} {seed}")
-        data = drawn(rng, object_)
+        data = generate_text(rng, object_)
         if seed % 3 == 0:
             at = rng.randrange(len(data))
             data = data[:at] + rng.choice([b"", b" ", b"-", b"0", b"\n", b"#", b"\r", b"x"]) + data[at + rng.randint(0, 1) :]
-        found, read = read_large(Path("h"), data), ordinary(data)
+        found, read = read_large(Path("h"), data), read_general(data)
         if found is None:
             continue
         taken += 1
@@ -48,5 +48,5 @@ def test_columns_hold_what_the_ordinary_reader_reads(object_):
     assert taken > 120
 
 
-def test_a_semaphore_is_left_to_the_ordinary_reader():
+def test_semaphore_is_left_to_general_reader():
     assert read_large(Path("h"), b"# semaphore\nincr 1 0 1\n") is None and text_objects.OBJECTS["semaphore"] == "semaphore"

@@ -5,17 +5,17 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.history import pieces
+from splitbrain.harness.history.arrays import pieces
 from splitbrain.harness.history.formats import plume, text_objects
 
 
 @pytest.fixture(autouse=True)
 def small_pieces(monkeypatch):
-    monkeypatch.setattr(pieces, "LEAST_PIECE", 5)
-    monkeypatch.setattr(pieces, "cores", lambda: 4)
+    monkeypatch.setattr(pieces, "MIN_PIECE_BYTES", 5)
+    monkeypatch.setattr(pieces, "count_cores", lambda: 4)
 
 
-def test_sessions_in_order_or_not_with_aborts_and_with_any_end():
+def test_plume_pieces_match_general_reader():
     rng = random.Random(1)
     for _ in range(600):
         txns = [(rng.randrange(3), rng.choice([-1, number, number, number, 0])) for number in range(rng.randrange(1, 8))]
@@ -27,7 +27,7 @@ def test_sessions_in_order_or_not_with_aborts_and_with_any_end():
 
 
 @pytest.mark.parametrize(("name", "methods"), [("queue", ["enq", "deq", "peek"]), ("set", ["insert", "contains_true", "contains_false"])])
-def test_objects_with_equal_times(name, methods):
+def test_fastlin_pieces_order_equal_times_like_general_reader(name, methods):
     rng = random.Random(2)
     for _ in range(200):
         starts = [rng.randrange(6) for _ in range(rng.randrange(1, 9))]
@@ -36,8 +36,8 @@ def test_objects_with_equal_times(name, methods):
         assert text_objects.read_large(Path(), data).ops[:] == text_objects.read(Path(), data).ops, data
 
 
-def test_a_shortened_room_keeps_its_beginning():
-    array = pieces.room(100_000, "i8")
+def test_releasing_tail_of_array_keeps_its_beginning():
+    array = pieces.reserve_array(100_000, "i8")
     array[:] = 7
-    pieces.shorten(array, 1001)
+    pieces.release_tail(array, 1001)
     assert (array[:1001] == 7).all() and not array[20_000:].any()

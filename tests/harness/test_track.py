@@ -5,17 +5,17 @@ import json
 import msgspec
 import pytest
 
-from splitbrain.harness.cli import track_command
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.experiments.batch import Ended
-from splitbrain.harness.experiments.figure_rows import add_row
-from splitbrain.harness.experiments.key_facts import place_of
-from splitbrain.harness.experiments.track import missed, stored, tried
-from splitbrain.harness.experiments.track_table import page, told
-from splitbrain.harness.judge.findings import SIDES, findings_of
-from splitbrain.harness.registry import find
+from splitbrain.harness.cli.commands import track_command
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.experiments.batch import ChildResult
+from splitbrain.harness.experiments.result_rows import add_row
+from splitbrain.harness.check.key_facts import locate_anomaly
+from splitbrain.harness.experiments.track import describe_missed_fact, read_track_results, build_track_result
+from splitbrain.harness.experiments.track_table import format_track_table, format_track_row
+from splitbrain.harness.check.findings import SIDES, read_findings
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.targets import FINDINGS
 from tests.harness.runs import splitbrain
 
@@ -35,17 +35,17 @@ def rows(tmp_path):
     return tmp_path
 
 
-def ended(valid, **counts):
+def make_result(valid, **counts):
     results = {"schema": 1, "path": "x/run", "valid": valid, "counts": counts, "versions": {"n1": "7.0", "n2": "7.0"}}
     results["checkers"] = {"coverage": {"valid": True}}
-    return Ended({True: 0, False: 1}.get(valid, 2), results, "")
+    return ChildResult({True: 0, False: 1}.get(valid, 2), results, "")
 
 
-def test_a_finding_counts_if_its_anomaly_is_named_and_the_control_is_silent(rows):
-    (finding,) = findings_of(rows)
+def test_finding_needs_its_anomaly_and_a_valid_control(rows):
+    (finding,) = read_findings(rows)
 
     def right(side, *ended_):
-        return tried(finding, side, 1, "local", ended(*ended_[:1], **(ended_[1] if ended_[1:] else {})), 1.0).right
+        return build_track_result(finding, side, 1, "local", make_result(*ended_[:1], **(ended_[1] if ended_[1:] else {})), 1.0).right
 
     assert right("risky", False, {"nonlinearizable": 1})
     assert not right("risky", False, {"lost-write": 1}) and not right("risky", True) and not right("risky", "unknown")
@@ -53,26 +53,26 @@ def test_a_finding_counts_if_its_anomaly_is_named_and_the_control_is_silent(rows
     assert not right("safe", "unknown") and not right("safe", False, {"lost-write": 1})
 
 
-def test_figures_of_a_finding_that_changed_are_not_used(rows):
-    (finding,) = findings_of(rows)
-    add_row(rows / "track.jsonl", tried(finding, "risky", 1, "local", ended(False, nonlinearizable=2), 1.0))
-    assert [row.seed for row in stored(rows / "track.jsonl", [finding])] == [1]
+def test_results_of_a_changed_finding_are_not_used(rows):
+    (finding,) = read_findings(rows)
+    add_row(rows / "track.jsonl", build_track_result(finding, "risky", 1, "local", make_result(False, nonlinearizable=2), 1.0))
+    assert [row.seed for row in read_track_results(rows / "track.jsonl", [finding])] == [1]
     finding.risky += " --nodes 5"
-    assert stored(rows / "track.jsonl", [finding]) == []
+    assert read_track_results(rows / "track.jsonl", [finding]) == []
 
 
-def test_the_table_says_how_often_and_keeps_its_columns(rows):
-    (finding,) = findings_of(rows)
-    runs = [tried(finding, "risky", seed, "local", ended(seed < 3 and False, nonlinearizable=2), 1.0) for seed in (1, 2)]
-    runs += [tried(finding, "safe", 1, "local", ended(False, nonlinearizable=1), 1.0)]
-    text = told(finding, runs)
+def test_table_shows_rates_and_escapes_its_cells(rows):
+    (finding,) = read_findings(rows)
+    runs = [build_track_result(finding, "risky", seed, "local", make_result(seed < 3 and False, nonlinearizable=2), 1.0) for seed in (1, 2)]
+    runs += [build_track_result(finding, "safe", 1, "local", make_result(False, nonlinearizable=1), 1.0)]
+    text = format_track_row(finding, runs)
     assert (text["found"], text["control"], text["system"]) == ("2 of 2", "1 run, 1 alarm", "quorum_store 7.0")
     assert text["setting, fault"] == "r=1; partition"
-    lines = list(page([finding], runs))
+    lines = list(format_track_table([finding], runs))
     assert lines[2].replace("\\|", "").count("|") == lines[0].count("|") and "1 gave a false alarm" in lines[-1]
 
 
-def test_what_is_asked_wrongly_is_refused_in_one_sentence(rows):
+def test_invalid_arguments_are_usage_errors(rows):
     for words, said in (
         (["nope"], "there is no finding 'nope'"),
         (["--repeat", "-1"], "--repeat -1 is not a number of runs"),
@@ -82,11 +82,11 @@ def test_what_is_asked_wrongly_is_refused_in_one_sentence(rows):
         assert done.returncode == 254 and said in done.stderr and "Way out" in done.stderr
     (rows / "quorum_store.toml").write_text(ROWS.replace("about", "abuot"))
     with pytest.raises(UsageError, match="a finding has about"):
-        findings_of(rows)
+        read_findings(rows)
 
 
-def test_the_shipped_findings_are_commands_that_exist():
-    every = findings_of(find("findings", "shipped"))
+def test_builtin_findings_have_unique_names():
+    every = read_findings(find("findings", "shipped"))
     assert len({finding.name for finding in every}) == len(every)
 
 
@@ -101,7 +101,7 @@ REPORTED = {  # checker -> the anomalies that it counts, as docs/results.md name
 }
 
 
-@pytest.mark.parametrize("finding", findings_of(FINDINGS), ids=lambda finding: finding.name)
+@pytest.mark.parametrize("finding", read_findings(FINDINGS), ids=lambda finding: finding.name)
 def test_a_shipped_finding_names_anomalies_that_its_checker_reports(finding):
     for side in SIDES:
         words = finding.words(side)
@@ -113,54 +113,54 @@ def test_a_shipped_finding_names_anomalies_that_its_checker_reports(finding):
 
 def test_controls_may_be_run_more_often(rows, monkeypatch):
     def run(finding, side, seed, cluster, store):
-        return tried(finding, side, seed, "local", ended(True) if side == "safe" else ended(False, nonlinearizable=1), 1.0)
+        return build_track_result(finding, side, seed, "local", make_result(True) if side == "safe" else make_result(False, nonlinearizable=1), 1.0)
 
-    monkeypatch.setattr(track_command, "try_side", run)
-    assert track_command.track_command([], rows, track_command.Asked(1, "", 1, "", rows / "track.jsonl", controls=3)) == 0
-    assert [row.side for row in stored(rows / "track.jsonl", findings_of(rows))] == ["risky", "safe", "safe", "safe"]
+    monkeypatch.setattr(track_command, "run_side", run)
+    assert track_command.track_command([], rows, track_command.TrackOptions(1, "", 1, "", rows / "track.jsonl", controls=3)) == 0
+    assert [row.side for row in read_track_results(rows / "track.jsonl", read_findings(rows))] == ["risky", "safe", "safe", "safe"]
 
 
-def test_what_steadies_a_finding_is_given_to_both_runs_and_is_not_its_setting(rows):
-    (finding,) = findings_of(rows)
+def test_steady_options_apply_to_both_sides_and_are_not_shown_as_settings(rows):
+    (finding,) = read_findings(rows)
     before, finding.steady = finding.mark("safe"), "-o T=9"
     assert all("T=9" in finding.words(side) for side in SIDES) and finding.mark("safe") != before
-    assert told(finding, [])["setting, fault"] == "r=1; partition"
+    assert format_track_row(finding, [])["setting, fault"] == "r=1; partition"
 
 
-def losing(lost, of=100):
-    done = ended(False, nonlinearizable=1)
+def make_result_with_loss(lost, of=100):
+    done = make_result(False, nonlinearizable=1)
     done.results["at_end"] = [{"of": "adds", "acknowledged": of, "on_no_node": lost}]
     return done
 
 
 def test_an_anomaly_of_another_size_is_not_the_finding(rows, monkeypatch, capsys):
     (rows / "quorum_store.toml").write_text(ROWS + "facts = { lost = [0.4, 0.9] }")
-    (finding,) = findings_of(rows)
-    assert [tried(finding, "risky", 1, "local", losing(lost), 1.0).right for lost in (3, 50, 95)] == [False, True, False]
+    (finding,) = read_findings(rows)
+    assert [build_track_result(finding, "risky", 1, "local", make_result_with_loss(lost), 1.0).right for lost in (3, 50, 95)] == [False, True, False]
 
     def run(finding, side, seed, cluster, store):
-        return tried(finding, side, seed, "local", ended(True) if side == "safe" else losing(3), 1.0)
+        return build_track_result(finding, side, seed, "local", make_result(True) if side == "safe" else make_result_with_loss(3), 1.0)
 
-    monkeypatch.setattr(track_command, "try_side", run)
-    assert track_command.track_command([], rows, track_command.Asked(1, "", 1, "", rows / "track.jsonl")) == 1
+    monkeypatch.setattr(track_command, "run_side", run)
+    assert track_command.track_command([], rows, track_command.TrackOptions(1, "", 1, "", rows / "track.jsonl")) == 1
     assert "but 3 of 100 were lost, not 40 to 90 %" in capsys.readouterr().out
     finding.facts.lost = (0.01, 0.1)
-    assert [row.right for row in stored(rows / "track.jsonl", [finding])] == [True, True], "facts count as they are now"
+    assert [row.right for row in read_track_results(rows / "track.jsonl", [finding])] == [True, True], "facts count as they are now"
 
 
-def test_a_run_whose_place_was_not_recorded_does_not_count_for_a_finding_that_names_one(rows):
-    (finding,) = findings_of(rows)
-    row = tried(finding, "risky", 1, "local", ended(False, nonlinearizable=1), 1.0)
+def test_run_without_a_recorded_location_does_not_count_if_the_finding_needs_one(rows):
+    (finding,) = read_findings(rows)
+    row = build_track_result(finding, "risky", 1, "local", make_result(False, nonlinearizable=1), 1.0)
     for seed, where in enumerate((None, ["replica"], ["struck"])):
         add_row(rows / "track.jsonl", msgspec.structs.replace(row, seed=seed, where=where))
-    assert len(stored(rows / "track.jsonl", [finding])) == 3
+    assert len(read_track_results(rows / "track.jsonl", [finding])) == 3
     finding.facts.node = "struck"
-    runs = stored(rows / "track.jsonl", [finding])
+    runs = read_track_results(rows / "track.jsonl", [finding])
     assert [(row.seed, row.right) for row in runs] == [(1, False), (2, True)]
-    assert missed(finding, runs[0]) == "it did not show on a node that a fault struck"
+    assert describe_missed_fact(finding, runs[0]) == "it did not show on a node that a fault struck"
 
 
-def test_the_place_of_a_wrong_answer_and_of_a_loss(tmp_path):
+def test_location_of_a_wrong_read_and_of_a_loss(tmp_path):
     ops = [("invoke", "write", 1, "n1"), ("ok", "write", 1, "n1"), ("invoke", "read", None, "n2"), ("ok", "read", None, "n2")]
     ops += [("invoke", "read", None, "n1"), ("ok", "read", 1, "n1")]
     lines = [dict(zip(("type", "f", "value", "node"), op, strict=True), index=at, time=10 + at, process=0) for at, op in enumerate(ops)]
@@ -170,7 +170,7 @@ def test_the_place_of_a_wrong_answer_and_of_a_loss(tmp_path):
 
     def place(ops, **end):
         told = {"schema": 1, "path": "", "valid": False, "anomalies": [{"type": "x", "message": "", "ops": ops}]}
-        return place_of(tmp_path, msgspec.convert({**told, "at_end": [{"of": "adds", **end}]}, Results), ["x"])
+        return locate_anomaly(tmp_path, msgspec.convert({**told, "at_end": [{"of": "adds", **end}]}, Results), ["x"])
 
     assert place([1, 3, 5]) == ("n2", ["replica"]) and place([1, 5]) == ("", [])
     assert place([1], on_some_nodes=2, not_on={"n1": 1, "n3": 2}) == ("n3", ["some", "struck"])
@@ -184,37 +184,37 @@ def test_runs_under_a_schedule_that_changed_are_not_used(rows):
     schedule.parent.mkdir()
     schedule.write_text('[[line]]\nat = "1s"\nfault = "kill"\ntarget = "one"\n')
     (rows / "quorum_store.toml").write_text(ROWS.replace("--nemesis partition", f"--schedule {schedule}"))
-    (finding,) = findings_of(rows)
-    add_row(rows / "track.jsonl", tried(finding, "safe", 1, "local", ended(True), 1.0))
+    (finding,) = read_findings(rows)
+    add_row(rows / "track.jsonl", build_track_result(finding, "safe", 1, "local", make_result(True), 1.0))
     schedule.write_text('says = "other words" # and a remark\n' + schedule.read_text())
-    assert len(stored(rows / "track.jsonl", [finding])) == 1
+    assert len(read_track_results(rows / "track.jsonl", [finding])) == 1
     schedule.write_text(schedule.read_text().replace("one", "all"))
-    assert stored(rows / "track.jsonl", [finding]) == []
+    assert read_track_results(rows / "track.jsonl", [finding]) == []
 
 
-def test_a_control_that_did_not_meet_its_fault_is_named(rows):
-    (finding,) = findings_of(rows)
-    idle = ended(True)
+def test_control_whose_fault_was_not_exercised_is_named(rows):
+    (finding,) = read_findings(rows)
+    idle = make_result(True)
     idle.results["coverage"] = {"faults": {"power": {"possible": False, "exercised": 0, "drawn": False}}}
-    runs = [tried(finding, "safe", 1, "local", ended(True), 1.0), tried(finding, "safe", 2, "local", idle, 1.0)]
-    assert told(finding, runs)["control"] == "2 runs, 0 alarms, 1 without coverage"
-    assert "coverage passed in 1." in list(page([finding], runs))[-1]
+    runs = [build_track_result(finding, "safe", 1, "local", make_result(True), 1.0), build_track_result(finding, "safe", 2, "local", idle, 1.0)]
+    assert format_track_row(finding, runs)["control"] == "2 runs, 0 alarms, 1 without coverage"
+    assert "coverage passed in 1." in list(format_track_table([finding], runs))[-1]
 
 
 def test_a_run_without_a_verdict_shows_in_the_exit_code(rows, monkeypatch):
     def run(finding, side, seed, cluster, store):
-        done = Ended(2, {}, "it hung") if seed == 2 else ended(True) if side == "safe" else ended(False, nonlinearizable=1)
-        return tried(finding, side, seed, "local", done, 1.0)
+        done = ChildResult(2, {}, "it hung") if seed == 2 else make_result(True) if side == "safe" else make_result(False, nonlinearizable=1)
+        return build_track_result(finding, side, seed, "local", done, 1.0)
 
-    monkeypatch.setattr(track_command, "try_side", run)
-    assert track_command.track_command([], rows, track_command.Asked(1, "", 1, "", rows / "track.jsonl", controls=2)) == 2
+    monkeypatch.setattr(track_command, "run_side", run)
+    assert track_command.track_command([], rows, track_command.TrackOptions(1, "", 1, "", rows / "track.jsonl", controls=2)) == 2
 
 
-def test_a_row_after_one_that_was_cut_short_is_kept(rows):
-    (finding,) = findings_of(rows)
+def test_row_after_a_truncated_row_is_kept(rows):
+    (finding,) = read_findings(rows)
     (rows / "track.jsonl").write_text('{"finding": "quor')
-    add_row(rows / "track.jsonl", tried(finding, "safe", 1, "local", ended(True), 1.0))
-    assert len(stored(rows / "track.jsonl", [finding])) == 1
+    add_row(rows / "track.jsonl", build_track_result(finding, "safe", 1, "local", make_result(True), 1.0))
+    assert len(read_track_results(rows / "track.jsonl", [finding])) == 1
 
 
 @pytest.mark.parametrize(
@@ -227,7 +227,7 @@ def test_a_row_after_one_that_was_cut_short_is_kept(rows):
         'x = { about = "", risky = "", safe = "run a", finds = [] }',
     ],
 )
-def test_a_finding_that_is_written_wrongly_is_refused(rows, wrong):
+def test_malformed_finding_is_refused(rows, wrong):
     (rows / "quorum_store.toml").write_text(wrong)
     with pytest.raises(UsageError, match=r"quorum_store\.toml"):
-        findings_of(rows)
+        read_findings(rows)

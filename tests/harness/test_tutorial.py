@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testkit.harness.pages import script, steps, wrong
-from tests.harness.wheel import TOP, others, wheel
+from testkit.harness.doc_steps import build_script, iter_steps, find_failed_steps
+from tests.harness.wheel import TOP, make_offline_env, build_wheel
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -15,16 +15,16 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 @pytest.mark.slow
 @pytest.mark.long
 def test_the_tutorial_works_as_it_says(tmp_path):
-    wanted = [*steps("tutorial.md")]
+    wanted = [*iter_steps("tutorial.md")]
     folder = tmp_path / "guests"
     folder.mkdir()
-    shutil.copy(wheel(), folder)
-    done = subprocess.run(["sh"], input=script(wanted), cwd=folder, env=others(tmp_path), capture_output=True, text=True, timeout=500)
-    assert not wrong(wanted, done.stdout), done.stderr
+    shutil.copy(build_wheel(), folder)
+    done = subprocess.run(["sh"], input=build_script(wanted), cwd=folder, env=make_offline_env(tmp_path), capture_output=True, text=True, timeout=500)
+    assert not find_failed_steps(wanted, done.stdout), done.stderr
 
 
-def test_its_files_are_those_of_the_example():
-    saved = {step.name: step.text for step in steps("tutorial.md") if step.name}
+def test_tutorial_files_match_example():
+    saved = {step.name: step.text for step in iter_steps("tutorial.md") if step.name}
     example = TOP / "examples" / "guests"
     for name in ("guests.py", "target.py", ".github/workflows/test.yml"):
         assert saved[name] == Path(example / name).read_text(), name

@@ -6,18 +6,18 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.transactions.txns import UNSEEN, Odd, read_register_txns, read_txns
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history import pieces as pieces_module
+from splitbrain.checkers.transactions.txns import UNSEEN, JsonValue, read_register_txns, read_list_txns
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays import pieces as pieces_module
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.txn_columns import NEVER, read_txn_columns
-from tests.harness.decoded_columns import decoded
+from splitbrain.harness.history.arrays.txn_columns import NEVER, read_txn_columns
+from tests.harness.decoded_columns import decode_transactions
 
 HEADER = b'{"splitbrain":1}\n'
 
 
-def text_of(rng, *, edn, registers=False, ours=False, count=60):
+def generate_text(rng, *, edn, registers=False, ours=False, count=60):
     """Return the lines of a small random history with fails, infos, strings, nemesis ops and errors."""
     lines, store, open_ = [], {}, {}
     blank, null = (" ", "nil") if edn else (",", "null")
@@ -83,26 +83,26 @@ def text_of(rng, *, edn, registers=False, ours=False, count=60):
     return "".join(text + "\n" for text in lines).encode()
 
 
-def ordinary(data, edn):
+def read_general(data, edn):
     """Return the history from the general reader, or None if it rejects the data."""
     try:
-        return jepsen_edn._read_all(Path("h"), data) if edn else jsonl._read_lines(Path("h"), data)
+        return jepsen_edn._parse_ops(Path("h"), data) if edn else jsonl._read_lines(Path("h"), data)
     except (HistoryError, UnicodeDecodeError, RecursionError):
         return None
 
 
-def columns(data, edn):
+def try_read_columns(data, edn):
     begin = data.find(b"\n") + 1 if data.startswith(b'{"splitbrain"') else 0
     return read_txn_columns(data, begin, edn=edn, ours=begin > 0)
 
 
-def expected(history, registers):
+def expected_txns(history, registers):
     def value(mop, txn):
         if txn.outcome == "fail" and mop.kind == "r":
             return "?"
         if mop.value is UNSEEN:
             return None
-        return list(mop.value) or None if isinstance(mop.value, tuple) and not isinstance(mop.value, Odd) else mop.value
+        return list(mop.value) or None if isinstance(mop.value, tuple) and not isinstance(mop.value, JsonValue) else mop.value
 
     numbers = {"ok": 1, "fail": 2, "info": 3}
     return [
@@ -113,16 +113,16 @@ def expected(history, registers):
             numbers[txn.outcome],
             [(m.kind, m.key, value(m, txn)) for m in txn.mops],
         )
-        for txn in (read_register_txns if registers else read_txns)(history)
+        for txn in (read_register_txns if registers else read_list_txns)(history)
     ]
 
 
-def normal(txns):
+def normalize_empty_lists(txns):
     """Replace empty lists by null, since the read of an unwritten key may be either."""
     return [(*txn[:4], [(f, k, None if v == [] else v) for f, k, v in txn[4]]) for txn in txns]
 
 
-def same_ops(found, history):
+def has_same_ops(found, history):
     import numpy as np
 
     count = len(found.kind)
@@ -131,27 +131,27 @@ def same_ops(found, history):
 
 @pytest.mark.parametrize("edn", [False, True], ids=["jsonl", "edn"])
 @pytest.mark.parametrize("registers", [False, True], ids=["lists", "registers"])
-def test_columns_hold_what_the_ordinary_reader_reads(edn, registers):
+def test_columns_match_general_reader(edn, registers):
     taken = 0
     for seed in range(120):
         rng = random.Random(seed)
         ours = not edn and seed % 2 == 0
-        data = (HEADER if ours else b"") + text_of(rng, edn=edn, registers=registers, ours=ours)
-        found, history = columns(data, edn), ordinary(data, edn)
+        data = (HEADER if ours else b"") + generate_text(rng, edn=edn, registers=registers, ours=ours)
+        found, history = try_read_columns(data, edn), read_general(data, edn)
         if found is None:
             continue
         taken += 1
-        assert same_ops(found, history), seed
-        assert normal(decoded(found)) == normal(expected(history, registers)), seed
+        assert has_same_ops(found, history), seed
+        assert normalize_empty_lists(decode_transactions(found)) == normalize_empty_lists(expected_txns(history, registers)), seed
     assert taken > 80, taken
 
 
 @pytest.mark.parametrize("edn", [False, True], ids=["jsonl", "edn"])
-def test_a_mutated_file_is_read_the_same_or_left_to_the_ordinary_reader(edn):
+def test_mutated_file_gives_no_columns_or_matches_general_reader(edn):
     same = 0
     for seed in range(2500):
         rng = random.Random(seed)
-        data = bytearray(HEADER if not edn and seed % 3 == 0 else b"") + text_of(rng, edn=edn, ours=not edn and seed % 3 == 0, count=14)
+        data = bytearray(HEADER if not edn and seed % 3 == 0 else b"") + generate_text(rng, edn=edn, ours=not edn and seed % 3 == 0, count=14)
         for _ in range(rng.randint(1, 2)):
             at = rng.randrange(len(data))
             choice = rng.randrange(4)
@@ -165,23 +165,23 @@ def test_a_mutated_file_is_read_the_same_or_left_to_the_ordinary_reader(edn):
                 other = rng.randrange(len(data))
                 data[at : at + 4] = data[other : other + 4]
         data = bytes(data)
-        found = columns(data, edn)
+        found = try_read_columns(data, edn)
         if found is None:
             continue
-        history = ordinary(data, edn)
+        history = read_general(data, edn)
         assert history is not None and not history.notes, (seed, data)
-        assert same_ops(found, history), (seed, data)
+        assert has_same_ops(found, history), (seed, data)
         try:
-            txns = expected(history, False)
+            txns = expected_txns(history, False)
         except HistoryError:  # a micro-op of registers: the columns hold it, the checker refuses it
             assert (found.f == 2).any() or (found.length == -2)[found.f == 0].any()
             continue
-        assert normal(decoded(found)) == normal(txns), (seed, data)
+        assert normalize_empty_lists(decode_transactions(found)) == normalize_empty_lists(txns), (seed, data)
         same += 1
     assert same > 40, same
 
 
-def foreign(data, rng):
+def rewrite_as_foreign(data, rng):
     """Rewrite the lines as another tool would: with spaces, another field order, more fields, and perhaps no index."""
     more = {"host": "db-1", "latencyMs": 1.25, "tags": ["a", {"b": None}]} if rng.random() < 0.5 else {}
     indexed, order = rng.random() < 0.6, rng.random()
@@ -200,46 +200,46 @@ def test_files_of_other_tools_have_columns_too(registers):
     taken = 0
     for seed in range(150):
         rng = random.Random(seed)
-        data = foreign(text_of(rng, edn=False, registers=registers, ours=False), rng)
-        found = columns(data, False)
+        data = rewrite_as_foreign(generate_text(rng, edn=False, registers=registers, ours=False), rng)
+        found = try_read_columns(data, False)
         if found is None:
             continue
         taken += 1
-        history = ordinary(data, False)
-        assert same_ops(found, history), seed
-        assert normal(decoded(found)) == normal(expected(history, registers)), seed
+        history = read_general(data, False)
+        assert has_same_ops(found, history), seed
+        assert normalize_empty_lists(decode_transactions(found)) == normalize_empty_lists(expected_txns(history, registers)), seed
     assert taken > 60, taken
 
 
 @pytest.mark.parametrize("how", ["ours", "edn", "foreign"])
 @pytest.mark.parametrize("registers", [False, True], ids=["lists", "registers"])
-def test_pieces_that_are_read_side_by_side_give_the_same(how, registers, monkeypatch):
+def test_parallel_pieces_give_same_columns(how, registers, monkeypatch):
     taken = pieces = 0
     for seed in range(120):
         rng = random.Random(seed)
-        data = text_of(rng, edn=how == "edn", registers=registers, ours=False, count=30)
-        data = foreign(data, rng) if how == "foreign" else data
+        data = generate_text(rng, edn=how == "edn", registers=registers, ours=False, count=30)
+        data = rewrite_as_foreign(data, rng) if how == "foreign" else data
         with monkeypatch.context() as patch:
-            patch.setattr(pieces_module, "LEAST_PIECE", rng.choice([150, 700, 2500]))
-            patch.setattr(pieces_module, "cores", lambda: 4)
-            pieces += len(pieces_module.pieces(data, 0)) - 1
-            found = columns(data, how == "edn")
+            patch.setattr(pieces_module, "MIN_PIECE_BYTES", rng.choice([150, 700, 2500]))
+            patch.setattr(pieces_module, "count_cores", lambda: 4)
+            pieces += len(pieces_module.split_into_pieces(data, 0)) - 1
+            found = try_read_columns(data, how == "edn")
         if found is None:
             continue
         taken += 1
-        history = ordinary(data, how == "edn")
-        assert same_ops(found, history), seed
-        assert normal(decoded(found)) == normal(expected(history, registers)), seed
-        whole = columns(data, how == "edn")
+        history = read_general(data, how == "edn")
+        assert has_same_ops(found, history), seed
+        assert normalize_empty_lists(decode_transactions(found)) == normalize_empty_lists(expected_txns(history, registers)), seed
+        whole = try_read_columns(data, how == "edn")
         assert [found.key_name(n) for n in range(len(found.key_texts[0]))] == [whole.key_name(n) for n in range(len(whole.key_texts[0]))]
         assert found.errors.tolist() == whole.errors.tolist() and found.odd == whole.odd
     assert taken > 50 and pieces > 2 * taken, (taken, pieces)
 
 
-def test_what_is_unusual_has_no_columns():
+def test_lines_outside_grammar_give_no_columns():
     line = b'{"index":%d,"time":0,"process":0,"type":"%s","f":"txn","value":%s}\n'
     good = line % (0, b"invoke", b'[["r",1,null]]') + line % (1, b"ok", b'[["r",1,[1,2]]]')
-    assert columns(good, False) is not None
+    assert try_read_columns(good, False) is not None
     for bad in (
         good[:-2],  # torn
         good.replace(b'"index":1', b'"index":2'),
@@ -259,16 +259,16 @@ def test_what_is_unusual_has_no_columns():
         good.replace(b'[["r",1,null]]}\n', b"null}\n").replace(b'"type":"ok"', b'"type":"fail"'),
         good + b"\n",
     ):
-        assert columns(bad, False) is None, bad
+        assert try_read_columns(bad, False) is None, bad
 
 
-def test_ops_are_decoded_alone():
-    data = text_of(random.Random(3), edn=False)
+def test_single_ops_are_decoded_without_reading_all():
+    data = generate_text(random.Random(3), edn=False)
     history = jsonl._read_lines(Path("h"), data)
-    lazy = History(jsonl.LazyOps(columns(data, False), lambda: pytest.fail("nobody asked for all")))
+    lazy = History(jsonl.LazyOps(try_read_columns(data, False), lambda: pytest.fail("nobody asked for all")))
     assert lazy.ops[7] == history.ops[7] and lazy.ops[-1] == history.ops[-1]
     assert lazy.ops[3:9:2] == history.ops[3:9:2] and len(lazy) == len(history)
     with pytest.raises(IndexError):
         _ = lazy.ops[len(history)]
-    lazy.txns = columns(data, False)
+    lazy.txns = try_read_columns(data, False)
     assert list(lazy.calls(nemesis=True)) == list(history.calls(nemesis=True))

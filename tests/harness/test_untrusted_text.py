@@ -13,7 +13,7 @@ DEEP = {"arrays": f"x = {'[' * 3000}{']' * 3000}", "tables": f"x = {'{a=' * 3000
 
 @pytest.mark.parametrize("text", ["a\n::warning::b\n", "a\r::add-mask::b\x1b[2J\u202e", "a ##[error]b", "a" + " ::notice::b" * 40])
 @pytest.mark.parametrize("words", [["check"], ["check", "--details"], ["explain"], ["show", "--details"]])
-def test_keys_nodes_and_errors_cannot_command_a_ci_server(tmp_path, capsys, monkeypatch, words, text):
+def test_keys_nodes_and_errors_cannot_inject_ci_commands(tmp_path, capsys, monkeypatch, words, text):
     monkeypatch.setenv("GITHUB_ACTIONS", "true")
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "summary.md"))
     run = write_run(tmp_path / "run", key=text, node=text, error=text)

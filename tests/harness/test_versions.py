@@ -2,11 +2,11 @@
 
 import pytest
 
-from splitbrain.harness.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.clusters.local.cluster import LocalCluster
-from splitbrain.harness.clusters.node_versions import offers
-from splitbrain.harness.clusters.ssh.kits import Kits
-from splitbrain.harness.target import Node, Recipe, Service, Target, Wheel
+from splitbrain.harness.clusters.node_versions import version_mechanisms
+from splitbrain.harness.clusters.ssh.bundles import Bundles
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target, Wheel
 
 
 class Db(Target):
@@ -33,8 +33,8 @@ def db(tmp_path, monkeypatch):
     return Db({"version": "1"})
 
 
-def test_each_version_has_a_folder_of_its_own_and_python_is_the_hosts(db):
-    kits = Kits("/run", print)
+def test_each_version_has_its_own_folder_and_uses_the_hosts_python(db):
+    kits = Bundles("/run", print)
     first, second = kits.of(db), kits.of(db.at("2"))
     assert first.file("db.py") == "/run/files/db.py" and first.program("python3") == "python3"
     assert second.folder.startswith("/run/") and second.file("db.py") == f"{second.folder}/files/db.py"
@@ -42,14 +42,14 @@ def test_each_version_has_a_folder_of_its_own_and_python_is_the_hosts(db):
     assert kits.of(db.at("2").at("1")) is first  # back again
 
 
-def test_only_what_was_prepared_is_offered(db):
-    kits = Kits("/run", print)
+def test_only_prepared_versions_are_offered(db):
+    kits = Bundles("/run", print)
     kits.of(db)
     assert not kits.is_prepared(db.at("3")) and kits.is_prepared(db.at("2"))
-    version, membership = offers(db, False, "another program", kits.is_prepared)
+    version, membership = version_mechanisms(db, False, "another program", kits.is_prepared)
     assert version.works and "does not say how its members join" in membership.why
     db.versions = ("1", "3")
-    assert offers(db, False, "another program", kits.is_prepared)[0].why == "version 3 is not prepared"
+    assert version_mechanisms(db, False, "another program", kits.is_prepared)[0].why == "version 3 is not prepared"
 
 
 async def test_a_local_node_starts_with_the_files_of_its_own_version(db, tmp_path):

@@ -2,15 +2,15 @@
 
 import sys
 
-from splitbrain.harness.planes.fleet import AgentFleet
-from splitbrain.harness.planes.fleet_links import SHARED
+from splitbrain.harness.clusters.backends.fleet import AgentFleet
+from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
 from testkit.nemeses.lab import AGENT, NET, Lab
 
-BLIND = "import shutil, runpy, sys; shutil.which = lambda *a, **k: None; sys.argv.pop(0)"
-BLIND += "; runpy.run_path(sys.argv[0], run_name='__main__')"
+WITHOUT_PROGRAMS = "import shutil, runpy, sys; shutil.which = lambda *a, **k: None; sys.argv.pop(0)"
+WITHOUT_PROGRAMS += "; runpy.run_path(sys.argv[0], run_name='__main__')"
 
 
-STAND_IN = """
+FAKE_NETEM_AGENT = """
 import re, sys
 sys.path.insert(0, sys.argv.pop(1))
 from splitbrain.nemeses.agent.quality import netem, netem_trial
@@ -46,25 +46,25 @@ class Hosts(Lab):
 
     async def place(self, node):
         place = await super().place(node)
-        return place._replace(netns="", addresses=[(SHARED, NET + node[1:]), (node, f"fd77::{node[1:]}")], bridges={})
+        return place._replace(netns="", addresses=[(PEER_NETWORK, NET + node[1:]), (node, f"fd77::{node[1:]}")], bridges={})
 
 
-class Bare(Hosts):
+class HostsWithoutTools(Hosts):
     """Hosts on which neither nft nor tc can be found."""
 
     def argv(self, node):
-        return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", BLIND, str(AGENT)]
+        return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", WITHOUT_PROGRAMS, str(AGENT)]
 
 
-class Queues(Hosts):
+class HostsWithFakeNetem(Hosts):
     """Hosts that appear to have netem. Another qdisc stands in for it, which can only limit the rate."""
 
     def argv(self, node):
-        return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", STAND_IN, str(AGENT.parents[1])]
+        return ["nsenter", "--net=" + self.netns(node), sys.executable, "-I", "-u", "-c", FAKE_NETEM_AGENT, str(AGENT.parents[1])]
 
 
-class QueuesHere(Lab):
+class LabWithFakeNetem(Lab):
     """The ordinary bridge lab, with the same stand-in for netem."""
 
     def agent_argv(self, python=sys.executable):
-        return [*super().agent_argv(python)[:2], python, "-I", "-u", "-c", STAND_IN, str(AGENT.parents[1])]
+        return [*super().agent_argv(python)[:2], python, "-I", "-u", "-c", FAKE_NETEM_AGENT, str(AGENT.parents[1])]

@@ -7,22 +7,22 @@ from pathlib import Path
 import pytest
 
 from splitbrain.nemeses.agent.limits import cgroups
-from splitbrain.nemeses.agent.processes.process import members
+from splitbrain.nemeses.agent.processes.process import node_processes
 
 
-class Own:
+class OwnGroup:
     """A node's own control group: one folder in version 2, or two in version 1."""
 
     def __init__(self, lab, node="n1"):
         self.folders, self.version = {}, 0
         for controller in ("cpu", "memory"):
-            tree = cgroups.tree(controller)
+            tree = cgroups.find_hierarchy(controller)
             if tree is None:
                 pytest.skip("needs writable control groups")
             self.version = tree.version
             self.folders[controller] = folder = Path(tree.mount) / f"overlap_{os.getpid()}"
             folder.mkdir(exist_ok=True)
-            for process in members([lab.services[node].pid], lab.netns(node)):
+            for process in node_processes([lab.services[node].pid], lab.netns(node)):
                 (folder / "cgroup.procs").write_text(str(process.pid))
 
     @property

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.clusters.ssh.files import agent_archive
-from splitbrain.harness.planes import beats
-from splitbrain.harness.planes import link as agent_link
+from splitbrain.harness.clusters.backends import heartbeat
+from splitbrain.harness.clusters.backends import agent_link
 from splitbrain.nemeses.agent import effects
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
@@ -35,7 +35,7 @@ def state(pid):
         return file.read().rpartition(")")[2].split()[0]
 
 
-def break_all(lab, ask):
+def inject_three_faults(lab, ask):
     """Block n1 from n2, pause n3 and shift n1's clock by 5 s, and verify all three from outside."""
     places = lab.places()
     assert ask("cut", token="1", pairs=[["n1", "n2"]], nodes=places)["in_place"]
@@ -46,35 +46,35 @@ def break_all(lab, ask):
     assert "1" not in lab.hears("n2")
 
 
-def whole(lab):
+def is_healthy(lab):
     return state(lab.services["n3"].pid) != "T" and abs(lab.ask("n1")["skew"]) < 1e6 and "1" in lab.hears("n2", 0.1)
 
 
 @needs_lab
-def test_the_end_of_stdin_heals_at_once(lab):
+def test_closing_stdin_heals_at_once(lab):
     with bare_agent(lab.agent_argv()) as ask:
         ask("open", run=lab.run_id)
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         assert f"splitbrain_{lab.run_id}" in lab.tables()
         ask.process.stdin.close()
-        assert until(lambda: whole(lab), 2) < 1
+        assert until(lambda: is_healthy(lab), 2) < 1
         assert ask.process.wait(5) == 0
     assert lab.tables() == ""
 
 
 @needs_lab
-def test_silence_heals_and_beats_hold_the_faults(lab):
+def test_heartbeats_keep_faults_and_silence_heals_them(lab):
     with bare_agent(lab.agent_argv()) as ask:
         ask("open", run=lab.run_id, silence_s=1.0, lease_s=3)
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         for _ in range(8):  # twice the silence limit, and the length of a lease, in beats
             time.sleep(0.5)
             ask.process.stdin.write('{"do": "beat"}\n')
         assert state(lab.services["n3"].pid) == "T" and "1" not in lab.hears("n2", 0.1)
-        until(lambda: whole(lab), 3)
+        until(lambda: is_healthy(lab), 3)
 
 
-SILENT = """
+SILENT_AGENT = """
 import os, sys, time
 sys.path.insert(0, sys.argv[1])
 from splitbrain.nemeses.agent.undo.ledger import Ledger
@@ -88,25 +88,25 @@ os.close(1), os.close(2), time.sleep(60)
 """
 
 
-def test_a_silent_agent_is_ended_also_while_a_child_of_its_holds_the_pipe():
-    done = subprocess.run([sys.executable, "-c", SILENT, str(AGENT.parent.parent)], capture_output=True, text=True, timeout=20)
+def test_silent_agent_is_killed_even_if_its_child_holds_the_pipe():
+    done = subprocess.run([sys.executable, "-c", SILENT_AGENT, str(AGENT.parent.parent)], capture_output=True, text=True, timeout=20)
     os.kill(int(done.stdout), signal.SIGKILL)
     assert done.returncode == 3, done
 
 
 @needs_lab
 @pytest.mark.parametrize("victim", ["pid", "watchdog"])
-def test_whichever_of_the_two_is_killed_the_other_heals(lab, victim):
+def test_agent_and_watchdog_each_heal_if_the_other_is_killed(lab, victim):
     with bare_agent(lab.agent_argv()) as ask:
         pids = ask("open", run=lab.run_id)
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         os.kill(pids[victim], signal.SIGKILL)
-        assert until(lambda: whole(lab), 3) < 2
+        assert until(lambda: is_healthy(lab), 3) < 2
     until(lambda: lab.tables() == "", 2)
 
 
 @needs_lab
-def test_a_process_that_somebody_else_had_stopped_stays_so_when_the_agent_dies(lab):
+def test_process_stopped_by_someone_else_stays_stopped_when_agent_dies(lab):
     """Another run's pause of the same node, say."""
     theirs = lab.services["n3"].pid
     os.kill(theirs, signal.SIGSTOP)
@@ -122,10 +122,10 @@ def test_a_process_that_somebody_else_had_stopped_stays_so_when_the_agent_dies(l
 
 
 @needs_lab
-def test_a_cut_expires_by_itself_when_both_are_killed_and_leftovers_are_removed(lab):
+def test_partition_expires_and_heal_cleans_up_after_agent_and_watchdog_are_killed(lab):
     with bare_agent(lab.agent_argv()) as ask:
         pids = ask("open", run=lab.run_id, lease_s=1.0)
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         os.kill(pids["watchdog"], signal.SIGSTOP)  # so that it cannot heal after the agent
         os.kill(pids["pid"], signal.SIGKILL)
         os.kill(pids["watchdog"], signal.SIGKILL)
@@ -133,43 +133,43 @@ def test_a_cut_expires_by_itself_when_both_are_killed_and_leftovers_are_removed(
     heal = [*lab.agent_argv(), "heal", lab.run_id, str(lab.services["n3"].pid)]
     done = json.loads(subprocess.run(heal, capture_output=True, check=True, text=True).stdout)
     assert len(done["removed"]) == 5 and done["left"] == []  # the table, pauses of n3 and its holder, clocks of n1 and its holder
-    assert whole(lab) and lab.tables() == ""
+    assert is_healthy(lab) and lab.tables() == ""
     again = json.loads(subprocess.run(heal, capture_output=True, check=True, text=True).stdout)
     assert again == {"removed": [], "left": []}
 
 
 @needs_lab
-def test_an_agent_that_hangs_is_killed_and_healed_after(lab):
+def test_hung_agent_is_killed_and_its_faults_undone(lab):
     with bare_agent(lab.agent_argv()) as ask:
         pids = ask("open", run=lab.run_id, lease_s=2.0)
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         os.kill(pids["pid"], signal.SIGSTOP)
-        assert until(lambda: whole(lab), 6) < 4  # the watchdog waits for as long as a lease
+        assert until(lambda: is_healthy(lab), 6) < 4  # the watchdog waits for as long as a lease
 
 
-SLOW = {"do": "heard", "nonce": "00", "sent": [["192.0.2.1", "192.0.2.2", 0]], "wait_s": 0.6}  # waits for a probe that never arrives
+SLOW_COMMAND = {"do": "heard", "nonce": "00", "sent": [["192.0.2.1", "192.0.2.2", 0]], "wait_s": 0.6}  # waits for a probe that never arrives
 
 
 @needs_lab
-def test_an_agent_with_many_slow_commands_is_none_that_hangs(lab):
+def test_agent_with_many_slow_commands_is_not_considered_hung(lab):
     with bare_agent(lab.agent_argv()) as ask:
         opened = ask("open", run=lab.run_id, lease_s=2.0)
         assert ask("cut", token="1", pairs=[["n1", "n2"]], nodes=lab.places())["in_place"]
-        ask.process.stdin.write("".join(json.dumps({"id": 100 + i, **SLOW}) + "\n" for i in range(5)))
+        ask.process.stdin.write("".join(json.dumps({"id": 100 + i, **SLOW_COMMAND}) + "\n" for i in range(5)))
         assert [json.loads(ask.process.stdout.readline())["id"] for _ in range(5)] == [100, 101, 102, 103, 104]
         assert "1" not in lab.hears("n2", 0.05) and os.path.exists(f"/proc/{opened['pid']}")
         assert ask("undo", token="1")["exercised"]
 
 
 @needs_lab
-async def test_a_command_waits_its_turn_while_the_agent_answers_others(lab, monkeypatch):
+async def test_queued_command_does_not_time_out_while_agent_answers_others(lab, monkeypatch):
     link = agent_link.AgentLink()
     await link.start(lab.agent_argv())
     try:
         await link.call("open", run=lab.run_id)
         monkeypatch.setattr(agent_link, "COMMAND_LIMIT_S", 1.0)
         monkeypatch.setenv("SPLITBRAIN_SLOWDOWN", "1")
-        slow = {name: value for name, value in SLOW.items() if name != "do"}
+        slow = {name: value for name, value in SLOW_COMMAND.items() if name != "do"}
         found = await asyncio.gather(*(link.call("heard", **slow) for _ in range(4)))  # the last one waits for 2.4 s
         assert found == [{"arrived": []}] * 4
         with pytest.raises(agent_link.AgentGone, match="did not answer heard within 1 s"):
@@ -179,42 +179,42 @@ async def test_a_command_waits_its_turn_while_the_agent_answers_others(lab, monk
 
 
 @needs_lab
-def test_a_loop_that_hangs_loses_its_faults_and_one_that_lives_does_not(lab):
+def test_faults_last_until_the_harness_loop_hangs(lab):
     # Heartbeats continue until "alive_until". Once the silence limit has passed after that, no fault may be left.
-    command = [sys.executable, "-I", "-u", beats.__file__, "--", *lab.agent_argv()]
+    command = [sys.executable, "-I", "-u", heartbeat.__file__, "--", *lab.agent_argv()]
     with bare_agent(command) as ask:
         ask("open", run=lab.run_id, silence_s=1.5)
         ask.process.stdin.write(json.dumps({"alive_until": time.monotonic() + 2.5}) + "\n")
-        break_all(lab, ask)
+        inject_three_faults(lab, ask)
         time.sleep(1.8)  # longer than the silence limit: the beats alone hold it
         assert state(lab.services["n3"].pid) == "T"
-        until(lambda: whole(lab), 4)
+        until(lambda: is_healthy(lab), 4)
 
 
 @needs_lab
-def test_a_killed_loop_takes_beats_and_agent_with_it(lab):
-    program = f"import subprocess, sys, time; p = subprocess.Popen({[sys.executable, '-I', beats.__file__, '--', *lab.agent_argv()]!r}"
+def test_killing_the_harness_ends_heartbeats_and_agent(lab):
+    program = f"import subprocess, sys, time; p = subprocess.Popen({[sys.executable, '-I', heartbeat.__file__, '--', *lab.agent_argv()]!r}"
     program += ", stdin=subprocess.PIPE, start_new_session=True); time.sleep(60)"
     loop = subprocess.Popen([sys.executable, "-c", program])
     agents = []
-    until(lambda: agents.extend(pid for pid in children(loop.pid) if pid not in agents) or len(agents) >= 3, 5)
+    until(lambda: agents.extend(pid for pid in descendant_pids(loop.pid) if pid not in agents) or len(agents) >= 3, 5)
     loop.kill()
     loop.wait()
     until(lambda: not any(os.path.exists(f"/proc/{pid}") for pid in agents), 3)
 
 
-def children(pid):
+def descendant_pids(pid):
     """Return the pids of all descendants."""
     found = []
     for line in subprocess.run(["ps", "-eo", "pid,ppid", "--no-headers"], capture_output=True, text=True).stdout.splitlines():
         child, parent = map(int, line.split())
         if parent == pid:
-            found += [child, *children(child)]
+            found += [child, *descendant_pids(child)]
     return found
 
 
 @needs_lab
-def test_without_nft_a_cut_is_a_policy_rule_at_the_receiver(lab, monkeypatch):
+def test_partition_without_nft_uses_policy_rules_at_the_receiver(lab, monkeypatch):
     monkeypatch.setenv("PATH", "/nowhere")
     tools = shutil.which("nsenter", path=os.defpath)
     argv = [tools, *lab.agent_argv()[1:]]
@@ -243,7 +243,7 @@ def test_without_nft_a_cut_is_a_policy_rule_at_the_receiver(lab, monkeypatch):
     assert lab.ask("n1")["errors"] == []
 
 
-def test_the_agent_is_python_3_9_and_needs_nothing_but_the_standard_library():
+def test_agent_needs_only_python_3_9_standard_library():
     for path in AGENT.rglob("*.py"):
         tree = ast.parse(path.read_text(), feature_version=(3, 9))
         imported = {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}
@@ -267,7 +267,7 @@ def test_the_agent_runs_as_a_folder_as_a_zip_and_on_old_python(tmp_path, how):
         assert ask("traces") == {"traces": []}
 
 
-def test_a_command_that_fails_by_a_mistake_is_answered_and_ends_nothing():
+def test_bug_in_a_command_is_reported_and_agent_keeps_running():
     with bare_agent([sys.executable, "-I", "-u", str(AGENT)]) as ask:
         ask("open", run="t", links=False)
         with pytest.raises(AssertionError, match=r"a bug: KeyError: 'limits' .*line"):
@@ -275,7 +275,7 @@ def test_a_command_that_fails_by_a_mistake_is_answered_and_ends_nothing():
         assert ask("traces") == {"traces": []}
 
 
-def test_a_look_that_fails_is_told_with_the_figures_of_what_it_concerned(monkeypatch):
+def test_error_in_periodic_work_is_reported_in_the_undo_evidence(monkeypatch):
     held = effects.Effects(Ledger())
     monkeypatch.setattr(type(held.dns), "fault_ids", property(lambda dns: ["1"]))
     monkeypatch.setattr(held.dns, "tick", lambda: [].pop())

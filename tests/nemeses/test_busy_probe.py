@@ -8,7 +8,7 @@ from splitbrain.nemeses.agent.network import probe
 
 
 def test_probes_are_read_after_the_time_is_up(monkeypatch):
-    monkeypatch.setattr(probe, "inside", lambda netns: contextlib.nullcontext())
+    monkeypatch.setattr(probe, "in_netns", lambda netns: contextlib.nullcontext())
     monkeypatch.setattr(probe, "time", SimpleNamespace(monotonic=itertools.count().__next__))  # a second passes between any two calls
-    path = probe.Path("127.0.0.1", "127.0.0.1", "one", "other")
+    path = probe.ProbePath("127.0.0.1", "127.0.0.1", "one", "other")
     assert probe.probe([path], expect_arrival=True).arrived == {path}

@@ -5,10 +5,10 @@ import copy
 from random import Random
 from types import SimpleNamespace
 
-from splitbrain.harness.errors import Definite, Indefinite, Unsupported
-from splitbrain.harness.fault import Running, View
-from splitbrain.harness.planes.undo import PendingUndo
-from splitbrain.harness.target import Node, Target
+from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
+from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.clusters.backends.undo import PendingUndo
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses import membership
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.rolling import Rolling
@@ -16,8 +16,8 @@ from splitbrain.nemeses.shared import node_by_node as turns
 from splitbrain.nemeses.upgrade import Upgrade
 
 NODES = ["n1", "n2", "n3"]
-ROLL = {"by": "stop", "limit": 1.0, "pause": 0.0}
-UP = {"version": "", "how": "rolling", **ROLL}
+ROLLING_PARAMS = {"by": "stop", "limit": 1.0, "pause": 0.0}
+UPGRADE_PARAMS = {"version": "", "how": "rolling", **ROLLING_PARAMS}
 
 
 class Db(Target):
@@ -61,7 +61,7 @@ class Db(Target):
         return copy.copy(runs)
 
 
-class World:
+class FakeCluster:
     """A fake that acts as both cluster and fault backend."""
 
     def __init__(self, version="1"):
@@ -79,7 +79,7 @@ class World:
         return View(NODES, {}, no_primaries, Random(1), 1.0, running=Running(self.target, self, self.access))
 
     def access(self, node):
-        from splitbrain.harness.target import Access
+        from splitbrain.harness.core.protocols.target import Access
 
         return Access(next(each for each in self.nodes if each.name == node), self, {}, 1.0)
 
@@ -92,7 +92,7 @@ class World:
         self.log.append(f"{node} becomes {target.opt['version']}" + (" wiped" if wiped else ""))
 
     async def status(self, node):
-        from splitbrain.harness.cluster import Status
+        from splitbrain.harness.core.protocols.cluster import Status
 
         return Status(node in self.up)
 
@@ -129,61 +129,61 @@ class World:
 
 
 async def test_a_rolling_restart_goes_node_by_node_and_waits():
-    world = World()
-    outcome = await Rolling().inject(world, "1", NODES, ROLL, world.view())
+    world = FakeCluster()
+    outcome = await Rolling().inject(world, "1", NODES, ROLLING_PARAMS, world.view())
     assert outcome.result == "injected" and outcome.evidence["exercised"]
     assert world.log == [f"{do} {node}" for node in NODES for do in ("stop", "start")]
 
 
-async def test_it_ends_where_a_node_does_not_come_back():
-    world = World()
+async def test_rolling_restart_stops_at_a_node_that_does_not_come_back():
+    world = FakeCluster()
     world.sick = {"n2"}
-    outcome = await Rolling().inject(world, "1", NODES, {**ROLL, "limit": 0.15}, world.view())
+    outcome = await Rolling().inject(world, "1", NODES, {**ROLLING_PARAMS, "limit": 0.15}, world.view())
     assert outcome.result == "failed" and outcome.why == (
         "n2 did not serve within 0.15 s after its start: it does not serve; n3 not touched"
     )
     assert world.log == ["stop n1", "start n1", "stop n2", "start n2"]
 
 
-async def test_the_end_of_the_run_cuts_it_off_with_a_sentence():
-    world = World()
+async def test_end_of_run_interrupts_rolling_restart_with_a_reason():
+    world = FakeCluster()
     world.closing_after = 1
-    outcome = await Rolling().inject(world, "1", NODES, ROLL, world.view())
+    outcome = await Rolling().inject(world, "1", NODES, ROLLING_PARAMS, world.view())
     assert outcome.result == "failed" and "n2: the run is being healed" in outcome.why and "n3 not touched" in outcome.why
 
 
 async def test_an_upgrade_goes_to_the_next_version_and_no_further_than_the_newest():
-    world = World()
-    outcome = await Upgrade().inject(world, "1", NODES, UP, world.view())
+    world = FakeCluster()
+    outcome = await Upgrade().inject(world, "1", NODES, UPGRADE_PARAMS, world.view())
     assert outcome.result == "injected" and {world.runs(node).opt["version"] for node in NODES} == {"2"}
     assert outcome.evidence["nodes"]["n1"]["before"] == "1" and outcome.evidence["nodes"]["n1"]["says"] == "2"
     assert world.log[:3] == ["stop n1", "n1 becomes 2", "start n1"]
-    await Upgrade().inject(world, "2", ["n1"], UP, world.view())
-    newest = await Upgrade().inject(world, "3", ["n1", "n2"], {**UP, "how": "all"}, world.view())
+    await Upgrade().inject(world, "2", ["n1"], UPGRADE_PARAMS, world.view())
+    newest = await Upgrade().inject(world, "3", ["n1", "n2"], {**UPGRADE_PARAMS, "how": "all"}, world.view())
     assert (
         newest.result == "injected" and newest.evidence["left_out"] == ["n1"] and world.log[-3:] == ["stop n2", "n2 becomes 3", "start n2"]
     )
-    again = await Upgrade().inject(world, "4", ["n1"], UP, world.view())
+    again = await Upgrade().inject(world, "4", ["n1"], UPGRADE_PARAMS, world.view())
     assert (again.result, again.why) == ("skipped", "n1: 3 is the newest of 1, 2, 3")
-    unknown = await Upgrade().inject(world, "5", ["n1"], {**UP, "version": "9"}, world.view())
+    unknown = await Upgrade().inject(world, "5", ["n1"], {**UPGRADE_PARAMS, "version": "9"}, world.view())
     assert unknown.why == "n1: there is no version 9; there are 1, 2, 3"
-    back = await Upgrade().inject(world, "6", ["n1"], {**UP, "version": "1"}, world.view())
+    back = await Upgrade().inject(world, "6", ["n1"], {**UPGRADE_PARAMS, "version": "1"}, world.view())
     assert back.result == "injected" and world.runs("n1").opt["version"] == "1"
 
 
-async def test_a_node_that_runs_another_version_than_asked_is_no_upgrade():
-    world = World()
+async def test_upgrade_fails_if_node_reports_another_version():
+    world = FakeCluster()
 
     async def version(access):
         return "1"
 
     world.target.version = version
-    outcome = await Upgrade().inject(world, "1", ["n1"], UP, world.view())
+    outcome = await Upgrade().inject(world, "1", ["n1"], UPGRADE_PARAMS, world.view())
     assert outcome.result == "failed" and outcome.why == "n1 says that it runs 1, not 2"
 
 
-async def test_a_member_leaves_is_ended_and_joins_wiped():
-    world = World()
+async def test_removed_member_is_killed_and_rejoins_without_data():
+    world = FakeCluster()
     fault = Membership()
     outcome = await fault.inject(world, "1", ["n2"], {"least": 2}, world.view())
     assert outcome.result == "injected" and outcome.evidence["after"] == ["n1", "n3"]
@@ -196,7 +196,7 @@ async def test_a_member_leaves_is_ended_and_joins_wiped():
 
 async def test_nobody_is_removed_before_the_new_member_has_caught_up(monkeypatch):
     monkeypatch.setattr(membership, "RESOLVE_S", 0.3)
-    world, fault, lacks = World(), Membership(), {"n2": "9 entries"}
+    world, fault, lacks = FakeCluster(), Membership(), {"n2": "9 entries"}
 
     async def in_sync(access):
         return lacks.get(access.node.name)
@@ -210,9 +210,9 @@ async def test_nobody_is_removed_before_the_new_member_has_caught_up(monkeypatch
     assert (await fault.inject(world, "3", ["n1"], {"least": 2}, world.view())).result == "injected"
 
 
-async def test_an_answer_that_got_lost_is_resolved_by_the_views(monkeypatch):
+async def test_lost_reply_is_resolved_by_member_views(monkeypatch):
     monkeypatch.setattr(membership, "RESOLVE_S", 0.3)
-    world = World()
+    world = FakeCluster()
     world.target.says = [Indefinite("no answer in time")]
     outcome = await Membership().inject(world, "1", ["n1"], {"least": 2}, world.view())
     assert outcome.result == "injected"  # it was removed all the same
@@ -220,9 +220,9 @@ async def test_an_answer_that_got_lost_is_resolved_by_the_views(monkeypatch):
     assert (await Membership().heal(world, "1")).result == "healed"
 
 
-async def test_a_refusal_is_asked_again_and_in_the_end_changes_nothing(monkeypatch):
+async def test_refused_removal_is_retried_and_changes_nothing(monkeypatch):
     monkeypatch.setattr(membership, "RESOLVE_S", 0.3)
-    world = World()
+    world = FakeCluster()
     world.target.says = [Definite("too many requests")] * 50
     outcome = await Membership().inject(world, "1", ["n3"], {"least": 2}, world.view())
     assert outcome.result == "failed" and "refused to remove n3 for 0.3 s: too many requests" in outcome.why
@@ -231,8 +231,8 @@ async def test_a_refusal_is_asked_again_and_in_the_end_changes_nothing(monkeypat
     assert (await Membership().inject(world, "2", ["n3"], {"least": 2}, world.view())).result == "injected"
 
 
-async def test_too_few_members_or_no_agreement_is_skipped():
-    world = World()
+async def test_membership_change_is_skipped_with_too_few_members_or_no_agreement():
+    world = FakeCluster()
     world.target.members.discard("n1")
     world.up.discard("n1")
     assert (await Membership().inject(world, "1", ["n1"], {"least": 2}, world.view())).why == "n1 is no member"
@@ -241,9 +241,9 @@ async def test_too_few_members_or_no_agreement_is_skipped():
     assert "do not agree" in (await Membership().inject(world, "1", ["n2"], {"least": 2}, world.view())).why
 
 
-async def test_who_could_not_join_is_tried_again_at_the_end(monkeypatch):
+async def test_failed_join_is_retried_by_the_final_heal(monkeypatch):
     monkeypatch.setattr(membership, "JOIN_S", 0.3)
-    world, fault = World(), Membership()
+    world, fault = FakeCluster(), Membership()
     await fault.inject(world, "1", ["n2"], {"least": 2}, world.view())
     world.up -= {"n1", "n3"}
     failed = await fault.heal(world, "1")
@@ -254,7 +254,7 @@ async def test_who_could_not_join_is_tried_again_at_the_end(monkeypatch):
     await asyncio.sleep(0)
 
 
-async def test_nodes_that_do_not_end_by_themselves_leave_the_last_one_its_time(monkeypatch):
+async def test_slow_stops_stay_within_the_total_timeout(monkeypatch):
     """Three nodes that ignore SIGTERM for 20 s each must not exceed the operation's one-minute timeout."""
     now = [0.0]
 
@@ -268,5 +268,5 @@ async def test_nodes_that_do_not_end_by_themselves_leave_the_last_one_its_time(m
 
     monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
     view = SimpleNamespace(running=None)
-    outcome = await turns.take_turns(Plane(), "1", [["n1"], ["n2"], ["n3"]], {"by": "stop", "limit": 20.0, "pause": 0.0}, view)
-    assert outcome.result == "injected" and now[0] <= turns.WHOLE_S
+    outcome = await turns.restart_in_turn(Plane(), "1", [["n1"], ["n2"], ["n3"]], {"by": "stop", "limit": 20.0, "pause": 0.0}, view)
+    assert outcome.result == "injected" and now[0] <= turns.TOTAL_TIMEOUT_S

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 @pytest.mark.slow
 @pytest.mark.parametrize("cluster", ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", marks=DOCKER)])
-def test_nodes_run_another_version_and_a_member_goes_and_comes_back(cluster, tmp_path):
+def test_etcd_is_upgraded_and_a_member_leaves_and_rejoins(cluster, tmp_path):
     argv = [sys.executable, "-P", "-m", "testkit.nemeses.change_clusters", cluster, str(tmp_path)]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr

@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.called import Known
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import View
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.nemeses.clients import Clients
 from splitbrain.nemeses.partition import Partition
 from tests.nemeses.fake_plane import Plane
@@ -18,14 +18,14 @@ NODES = ["n1", "n2", "n3"]
 ALL = "all clients"
 
 
-async def nobody():
+async def no_primaries():
     return ()
 
 
-async def cut(fault, targets, **params):
+async def blocked_pairs(fault, targets, **params):
     """Inject the fault and return the pairs that it blocks."""
     plane = Plane()
-    outcome = await fault.inject(plane, "1", targets, {**fault.params, **params}, View(NODES, {}, nobody, Random(1), 1.0))
+    outcome = await fault.inject(plane, "1", targets, {**fault.params, **params}, View(NODES, {}, no_primaries, Random(1), 1.0))
     assert outcome.result == "injected", outcome
     return plane.pairs
 
@@ -47,25 +47,25 @@ def reached(pairs, clients=ALL):
         ({"clients_with": "target", "shape": "one-way", "direction": "in"}, "123", "1"),
     ],
 )
-async def test_clients_are_on_a_side_like_a_node(params, requests, answers):
-    pairs = await cut(Partition(), ["n1"], **params)
+async def test_clients_with_puts_clients_on_one_side(params, requests, answers):
+    pairs = await blocked_pairs(Partition(), ["n1"], **params)
     assert ["".join(node[1] for node in found) for found in reached(pairs)] == [requests, answers]
-    assert [pair for pair in pairs if ALL not in pair] == await cut(Partition(), ["n1"], **{**params, "clients_with": "all"})
+    assert [pair for pair in pairs if ALL not in pair] == await blocked_pairs(Partition(), ["n1"], **{**params, "clients_with": "all"})
 
 
 async def test_clients_can_stay_with_their_own_nodes_in_every_shape():
     for shape in ("split", "bridge", "majorities-ring"):
-        pairs = await cut(Partition(), ["n1"], shape=shape, clients_with="own")
+        pairs = await blocked_pairs(Partition(), ["n1"], shape=shape, clients_with="own")
         for home in NODES:
             whole = [node for node in NODES if (home, node) not in pairs], [node for node in NODES if (node, home) not in pairs]
             assert reached(pairs, f"clients of {home}") == whole
 
 
-async def test_clients_alone_lose_requests_or_answers_or_both():
-    assert reached(await cut(Clients(), ["n1"])) == (["n2", "n3"], ["n2", "n3"])
-    assert reached(await cut(Clients(), ["n1"], lost="requests")) == (["n2", "n3"], NODES)
-    assert reached(await cut(Clients(), ["n1"], lost="answers")) == (NODES, ["n2", "n3"])
-    assert await cut(Clients(), [], pairs=[["clients of n2", "n1"]]) == [("clients of n2", "n1")]
+async def test_clients_fault_drops_requests_answers_or_both():
+    assert reached(await blocked_pairs(Clients(), ["n1"])) == (["n2", "n3"], ["n2", "n3"])
+    assert reached(await blocked_pairs(Clients(), ["n1"], lost="requests")) == (["n2", "n3"], NODES)
+    assert reached(await blocked_pairs(Clients(), ["n1"], lost="answers")) == (NODES, ["n2", "n3"])
+    assert await blocked_pairs(Clients(), [], pairs=[["clients of n2", "n1"]]) == [("clients of n2", "n1")]
 
 
 @pytest.mark.parametrize(
@@ -81,13 +81,13 @@ async def test_clients_alone_lose_requests_or_answers_or_both():
         ('fault = "clients"\nlost = "nothing"', "lost = 'nothing' is unknown"),
     ],
 )
-def test_what_cannot_be_is_refused_with_a_way_out(tmp_path, line, says):
+def test_invalid_client_partition_is_refused_with_a_hint(tmp_path, line, says):
     with pytest.raises(UsageError) as refused:
         driver(tmp_path, f'[[line]]\nat = "1s"\n{line}')
     assert says in str(refused.value) and refused.value.way_out
 
 
-def test_a_schedule_says_whether_clients_must_be_connected_so_that_they_can_be_cut_off(tmp_path):
+def test_schedule_reports_whether_it_may_block_clients(tmp_path):
     line = '[[line]]\nat = "1s"\nfault = "partition"\n'
     assert not driver(tmp_path, line).cuts_clients and not driver(tmp_path, nemesis=["partition", "kill"]).cuts_clients
     assert driver(tmp_path, f'{line}clients_with = "all|others"').cuts_clients
@@ -95,14 +95,14 @@ def test_a_schedule_says_whether_clients_must_be_connected_so_that_they_can_be_c
     assert driver(tmp_path, nemesis=["clients"]).cuts_clients
 
 
-def test_clients_are_called_by_their_nodes_owners_names_too(tmp_path):
-    known = [Known("n1", "shop_redis_1", "redis"), Known("n2", "shop_web_1", "clients")]
+def test_client_pairs_accept_the_users_node_names(tmp_path):
+    known = [Aliases("n1", "shop_redis_1", "redis"), Aliases("n2", "shop_web_1", "clients")]
     line = '[[line]]\nat = "1s"\nfault = "partition"\nshape = "custom"\npairs = [["clients of shop_redis_1", "clients"]]'
     assert driver(tmp_path, line, known=known).lines[0].params["pairs"] == [["clients of n1", "n2"]]
 
 
 @pytest.mark.parametrize("fault", ["partition", "clients"])
-def test_what_was_cut_is_recorded_and_cut_again_by_a_replay(tmp_path, fault):
+def test_blocked_client_pairs_are_recorded_and_replayed(tmp_path, fault):
     made = driver(tmp_path, f'[[line]]\nat = "1s"\nfault = "{fault}"\ntarget = "n1"')
     pairs = [["all clients", "n1"], ["n1", "all clients"]]
     value = {"line": 0, "target": "n1", "params": dict(made.lines[0].params)}

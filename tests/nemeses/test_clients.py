@@ -4,18 +4,18 @@ import json
 
 import pytest
 
-from tests.harness.runs import begin
+from tests.harness.runs import start_command
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 EVENTS = ["quorum_store", "--nodes", 1, "--workload", "events", "-o", "mode=lww", "-o", "events=consensus", "--op-timeout", 4]
 # Use many clients: with only two, both might be reading when the answers stop.
-LOST = ["--schedule", "lost-answers", "--concurrency", 12, "--healthy", 1, "--time-limit", 5, "--seed", 1, "--json"]
+LOST_ANSWERS_OPTIONS = ["--schedule", "lost-answers", "--concurrency", 12, "--healthy", 1, "--time-limit", 5, "--seed", 1, "--json"]
 
 
-def test_a_lost_answer_shows_on_a_single_node_that_retries_repeat_what_was_done(tmp_path):
+def test_lost_answers_expose_blind_retries_on_a_single_node(tmp_path):
     """No link between nodes, and no node, has to break for that."""
-    runs = {how: begin("run", *EVENTS, "-o", f"retries={how}", *LOST, "--store", tmp_path / how) for how in ("blind", "keyed")}
+    runs = {how: start_command("run", *EVENTS, "-o", f"retries={how}", *LOST_ANSWERS_OPTIONS, "--store", tmp_path / how) for how in ("blind", "keyed")}
     outputs = {how: run.communicate(timeout=60) for how, run in runs.items()}
     assert {how: run.returncode for how, run in runs.items()} == {"blind": 1, "keyed": 0}, outputs
     found = {how: json.loads(out) for how, (out, _) in outputs.items()}

@@ -13,15 +13,15 @@ import pytest
 
 from splitbrain.nemeses.agent.clock import clocks, relocate, stubs, vdso
 from splitbrain.nemeses.agent.clock.clocks import Change, combine
-from splitbrain.nemeses.agent.clock.observe import observe
-from splitbrain.nemeses.agent.clock.ptrace import Stopped
+from splitbrain.nemeses.agent.clock.observe import read_clocks
+from splitbrain.nemeses.agent.clock.ptrace import StoppedProcess
 from splitbrain.nemeses.agent.clock.vdso import Params
 from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 S = 1_000_000_000
-NEAR = 2_000_000  # maximum gap between a busy process's readings of its two clocks (median of several)
+TOLERANCE_NS = 2_000_000  # maximum gap between a busy process's readings of its two clocks (median of several)
 
 
 def skew(lab, name="n1"):
@@ -42,62 +42,62 @@ def ask(lab):
         yield asking
 
 
-def skewed(ask, lab, token, **change):
+def inject_skew(ask, lab, token, **change):
     found = ask("skew", token=token, clocks={"n1": change}, nodes=lab.places())
     assert found["in_place"], found
     return found["nodes"]["n1"]
 
 
 @needs_lab
-def test_bump_both_ways_with_hot_threads_and_exact_healing(lab, ask):
+def test_bump_works_with_busy_threads_and_is_undone_exactly(lab, ask):
     pid = lab.services["n1"].pid
-    own = vdso.read_whole(pid)[: vdso.image().stub_at]
+    own = vdso.read_vdso(pid)[: vdso.plan_patch().stub_at]
     mono = lab.ask("n1")["mono"]
     for offset in (3600 * S, -3600 * S, 1_500_000_000):
-        shown = skewed(ask, lab, "1", offset_ns=offset)
-        assert abs(skew(lab) - offset) < NEAR and abs(shown["offset_ns"] - offset) < NEAR
+        shown = inject_skew(ask, lab, "1", offset_ns=offset)
+        assert abs(skew(lab) - offset) < TOLERANCE_NS and abs(shown["offset_ns"] - offset) < TOLERANCE_NS
         assert clocks.is_patched(pid)
         assert ask("undo", token="1")["in_place"]
-        assert abs(skew(lab)) < NEAR and not clocks.is_patched(pid)
-        assert vdso.read_whole(pid)[: vdso.image().stub_at] == own  # bytes as they were
+        assert abs(skew(lab)) < TOLERANCE_NS and not clocks.is_patched(pid)
+        assert vdso.read_vdso(pid)[: vdso.plan_patch().stub_at] == own  # bytes as they were
     assert 0 < lab.ask("n1")["mono"] - mono < 30  # the monotonic clock never moved
 
 
 @needs_lab
 def test_drift_runs_at_its_rate_and_strobe_shows_both_times(lab, ask):
-    skewed(ask, lab, "1", rate=1.5)
+    inject_skew(ask, lab, "1", rate=1.5)
     first = lab.ask("n1")  # skew and monotonic time come from one reply, so they match under any load
     time.sleep(0.3)
     then = lab.ask("n1")
     assert abs((then["skew"] - first["skew"]) / S - 0.5 * (then["mono"] - first["mono"])) < 0.02
     ask("undo", token="1")
-    skewed(ask, lab, "2", strobe_ns=S, strobe_period_ns=S // 5)
+    inject_skew(ask, lab, "2", strobe_ns=S, strobe_period_ns=S // 5)
     seen = {round(lab.ask("n1")["skew"] / S) for _ in range(60) if not time.sleep(0.007)}
     assert seen == {0, 1}
     assert ask("undo", token="2")["exercised"]
 
 
 @needs_lab
-def test_two_tokens_add_up_and_each_takes_its_own_part_away(lab, ask):
-    skewed(ask, lab, "1", offset_ns=2 * S)
-    skewed(ask, lab, "2", offset_ns=3 * S)
-    assert abs(skew(lab) - 5 * S) < NEAR
+def test_overlapping_clock_faults_add_up_and_end_separately(lab, ask):
+    inject_skew(ask, lab, "1", offset_ns=2 * S)
+    inject_skew(ask, lab, "2", offset_ns=3 * S)
+    assert abs(skew(lab) - 5 * S) < TOLERANCE_NS
     ask("undo", token="1")
-    assert abs(skew(lab) - 3 * S) < NEAR
+    assert abs(skew(lab) - 3 * S) < TOLERANCE_NS
     ask("undo", token="2")
-    assert abs(skew(lab)) < NEAR
+    assert abs(skew(lab)) < TOLERANCE_NS
 
 
 @needs_lab
-def test_children_and_stopped_processes_are_reached_and_healed(lab, ask):
+def test_children_and_stopped_processes_are_patched_and_restored(lab, ask):
     places = lab.places()
     ask("pause", token="0", nodes={"n1": places["n1"]})
-    skewed(ask, lab, "1", offset_ns=7 * S)  # of a process that is stopped
+    inject_skew(ask, lab, "1", offset_ns=7 * S)  # of a process that is stopped
     time.sleep(0.05)
     with open(f"/proc/{lab.services['n1'].pid}/stat") as file:
         assert file.read().rpartition(")")[2].split()[0] == "T"  # and stays so
     ask("undo", token="0")
-    assert abs(skew(lab) - 7 * S) < NEAR
+    assert abs(skew(lab) - 7 * S) < TOLERANCE_NS
     lab.ask("n1", "fork")
     later = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sleep", "30"])  # starts during the fault, through exec
     try:
@@ -112,20 +112,20 @@ def test_children_and_stopped_processes_are_reached_and_healed(lab, ask):
 
 
 @needs_lab
-def test_a_thousand_toggles_under_hot_threads_hurt_nobody(lab):
+def test_repeated_patching_does_not_crash_busy_threads(lab):
     pid = lab.services["n2"].pid
     start = time.monotonic()
     toggles = 0
     while time.monotonic() - start < (1.5 if toggles > 50 else 15):  # a busy machine makes fewer in a second
-        vdso.apply(pid, Params(offset=S), 99)
-        vdso.remove(pid)
+        vdso.install_patch(pid, Params(offset=S), 99)
+        vdso.remove_patch(pid)
         toggles += 1
     assert lab.services["n2"].poll() is None and toggles > 50
-    assert abs(skew(lab, "n2")) < NEAR
+    assert abs(skew(lab, "n2")) < TOLERANCE_NS
 
 
 @needs_lab
-def test_a_signal_that_comes_while_threads_are_stopped_is_not_lost(lab):
+def test_signal_during_patching_is_not_lost(lab):
     program = "import signal, sys, time\nn = [0]\nsignal.signal(10, lambda *_: n.__setitem__(0, n[0] + 1))\nprint(flush=True)\n"
     program += "while True:\n    line = sys.stdin.readline()\n    print(n[0], flush=True)\n"
     process = subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
@@ -133,7 +133,7 @@ def test_a_signal_that_comes_while_threads_are_stopped_is_not_lost(lab):
     caught = 0
     for number in range(200):
         os.kill(process.pid, signal.SIGUSR1)
-        vdso.apply(process.pid, Params(offset=S), 99) if number % 2 else vdso.remove(process.pid)
+        vdso.install_patch(process.pid, Params(offset=S), 99) if number % 2 else vdso.remove_patch(process.pid)
         process.stdin.write("?\n")
         caught = int(process.stdout.readline())
         assert caught == number + 1
@@ -141,19 +141,19 @@ def test_a_signal_that_comes_while_threads_are_stopped_is_not_lost(lab):
     process.wait()
 
 
-def test_what_a_process_would_see_is_observed_by_running_its_code():
+def test_running_a_copy_of_the_vdso_shows_the_skewed_time():
     pid = os.fork()
     if pid == 0:
         time.sleep(30)
         os._exit(0)
     try:
         params = Params(t0=time.time_ns() - S, rate=1 << 31, offset=-4 * S)
-        vdso.apply(pid, params, 5)
-        assert vdso.read_params(pid) == params and vdso.patched_by(pid) == 5
-        before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
+        vdso.install_patch(pid, params, 5)
+        assert vdso.read_params(pid) == params and vdso.active_patch_owner(pid) == 5
+        before, shown, after = read_clocks({pid: vdso.read_vdso(pid)})[pid]
         assert params.skewed_time(before) <= shown <= params.skewed_time(after)
-        assert vdso.remove(pid) and not vdso.remove(pid)
-        before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
+        assert vdso.remove_patch(pid) and not vdso.remove_patch(pid)
+        before, shown, after = read_clocks({pid: vdso.read_vdso(pid)})[pid]
         assert before <= shown <= after
     except PermissionError:
         pytest.skip("ptrace of an own child is forbidden here")
@@ -163,17 +163,17 @@ def test_what_a_process_would_see_is_observed_by_running_its_code():
 
 
 @pytest.mark.parametrize("listed_once_more", [False, True])
-def test_a_process_that_ends_while_its_clock_is_changed_is_gone_and_no_other_mistake(monkeypatch, listed_once_more):
+def test_process_that_exits_during_patching_raises_process_lookup_error(monkeypatch, listed_once_more):
     pid = os.fork()
     if pid == 0:
         time.sleep(30)
         os._exit(0)
-    with vdso.Memory(pid) as memory:
+    with vdso.VdsoMemory(pid) as memory:
         os.kill(pid, signal.SIGKILL)
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)  # it has exited but has not been reaped
         if listed_once_more:
             os.waitpid(pid, 0)
-            monkeypatch.setattr(Stopped, "_list_threads", lambda self: [pid])
+            monkeypatch.setattr(StoppedProcess, "_list_threads", lambda self: [pid])
         with pytest.raises(ProcessLookupError, match=f"process {pid} is gone"):
             memory.write(0, b"12345678")
         if not listed_once_more:
@@ -190,7 +190,7 @@ def test_changes_add_up_without_a_jump():
         assert abs(combine(changes, now).skewed_time(later) - later - apart) <= 6  # each part is rounded down once
 
 
-def assembled(name, tmp_path):
+def assemble_stub(name, tmp_path):
     """Assemble a stub's source with whichever assembler is installed, and return its bytes."""
     source, obj, flat = AGENT / "clock" / f"stub_{name}.s", tmp_path / "stub.o", tmp_path / "stub.bin"
     if name == "x86_64" and shutil.which("as") and shutil.which("objcopy") and os.uname().machine == "x86_64":
@@ -209,15 +209,15 @@ def assembled(name, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["x86_64", "aarch64"])
-def test_the_stubs_bytes_are_their_sources(name, tmp_path):
-    assert assembled(name, tmp_path) == getattr(stubs, name.upper()).code
+def test_stub_bytes_match_their_assembly_sources(name, tmp_path):
+    assert assemble_stub(name, tmp_path) == getattr(stubs, name.upper()).code
 
 
 @pytest.mark.parametrize("name", ["x86_64", "aarch64"])
 def test_the_stubs_compute_their_formula(name):
     unicorn = pytest.importorskip("unicorn", reason="the emulator unicorn is not installed")
     stub, rng = getattr(stubs, name.upper()), random.Random(7)
-    machine = Machine(unicorn, name, stub)
+    machine = StubEmulator(unicorn, name, stub)
     for number in range(400):
         true = rng.randrange(10**9, 4 * 10**18)
         wave = rng.choice([0, 0, rng.randrange(10**6, 10**10)])
@@ -239,7 +239,7 @@ def test_the_stubs_compute_their_formula(name):
             assert machine.time(true) in (shown // S, None)
 
 
-class Machine:
+class StubEmulator:
     """A stub in an emulator, whose `original` part is a system call that writes the true time."""
 
     BASE, STACK, DATA, END = 0x10000, 0x40000, 0x50000, 0x60000
@@ -269,9 +269,9 @@ class Machine:
         cpu.reg_write(self.result, 0)
 
     def load(self, params, bank):
-        self.cpu.mem_write(self.BASE + stubs.BANKS[bank], struct.pack(vdso.BANK, *params))
-        self.cpu.mem_write(self.BASE + stubs.BANKS[1 - bank], os.urandom(40))
-        self.cpu.mem_write(self.BASE + stubs.LIVE, struct.pack("<I", bank))
+        self.cpu.mem_write(self.BASE + stubs.BANK_OFFSETS[bank], struct.pack(vdso.BANK_FORMAT, *params))
+        self.cpu.mem_write(self.BASE + stubs.BANK_OFFSETS[1 - bank], os.urandom(40))
+        self.cpu.mem_write(self.BASE + stubs.LIVE_OFFSET, struct.pack("<I", bank))
 
     def call(self, entry, first, second, true):
         self.true = true
@@ -298,7 +298,7 @@ class Machine:
 
 
 def test_an_unknown_prologue_is_not_moved():
-    assert relocate.moved_x86(bytes.fromhex("554889e54156") + bytes(16), 0, 256)[:5] == bytes.fromhex("554889e541")[:4] + b"\x41"
-    assert relocate.moved_x86(bytes.fromhex("0f0b90909090") + bytes(16), 0, 256) is None
+    assert relocate.build_x86_trampoline(bytes.fromhex("554889e54156") + bytes(16), 0, 256)[:5] == bytes.fromhex("554889e541")[:4] + b"\x41"
+    assert relocate.build_x86_trampoline(bytes.fromhex("0f0b90909090") + bytes(16), 0, 256) is None
     lea = bytes.fromhex("488d0510000000") + bytes(16)  # lea rax, [rip+16]: from 256 the same address is 16 - 256 away
-    assert struct.unpack_from("<i", relocate.moved_x86(lea, 0, 256), 3)[0] == 16 - 256
+    assert struct.unpack_from("<i", relocate.build_x86_trampoline(lea, 0, 256), 3)[0] == 16 - 256

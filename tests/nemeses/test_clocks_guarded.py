@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.nemeses.agent.clock import ptrace, trial, vdso
-from splitbrain.nemeses.agent.clock.observe import observe
+from splitbrain.nemeses.agent.clock import ptrace, preflight, vdso
+from splitbrain.nemeses.agent.clock.observe import read_clocks
 from splitbrain.nemeses.agent.clock.vdso import Params
-from splitbrain.nemeses.agent.processes.own_child import child
+from splitbrain.nemeses.agent.processes.trial_child import sleeping_child
 
 pytestmark = pytest.mark.cluster
 
@@ -25,7 +25,7 @@ S = 1_000_000_000
 @pytest.fixture(params=["ptrace", "never"])
 def guarded(request, monkeypatch):
     """The method of each write so far: "file" or "ptrace"."""
-    pwrite, poke, written = os.pwrite, ptrace.Stopped.poke, []
+    pwrite, poke, written = os.pwrite, ptrace.StoppedProcess.poke, []
 
     def guard(fd, data, at):
         file = re.fullmatch(r"/proc/(\d+)/mem", os.readlink(f"/proc/self/fd/{fd}"))
@@ -37,47 +37,47 @@ def guarded(request, monkeypatch):
         return pwrite(fd, data, at)
 
     monkeypatch.setattr(os, "pwrite", guard)
-    monkeypatch.setattr(ptrace.Stopped, "poke", lambda self, at, data: (written.append("ptrace"), poke(self, at, data))[1])
+    monkeypatch.setattr(ptrace.StoppedProcess, "poke", lambda self, at, data: (written.append("ptrace"), poke(self, at, data))[1])
     yield written
     assert set(written) <= {"file" if request.param == "ptrace" else "ptrace"}
 
 
 def test_a_clock_is_changed_observed_and_healed_where_code_is_guarded(guarded):
-    with child() as pid:
+    with sleeping_child() as pid:
         try:
-            vdso.apply(pid, Params(offset=-4 * S), 5)
+            vdso.install_patch(pid, Params(offset=-4 * S), 5)
         except PermissionError:
             pytest.skip("ptrace of an own child is forbidden here")
-        vdso.apply(pid, Params(offset=3 * S), 5)  # already patched, so this writes the other bank
-        before, shown, after = observe({pid: vdso.read_whole(pid)})[pid]
+        vdso.install_patch(pid, Params(offset=3 * S), 5)  # already patched, so this writes the other bank
+        before, shown, after = read_clocks({pid: vdso.read_vdso(pid)})[pid]
         assert before <= shown - 3 * S <= after
-        healed, plan = guarded and vdso.remove(pid), vdso.image()
-        assert healed and vdso.read_whole(pid)[: plan.stub_at] == plan.pristine[: plan.stub_at]
-    found = trial.clock_mechanism()
+        healed, plan = guarded and vdso.remove_patch(pid), vdso.plan_patch()
+        assert healed and vdso.read_vdso(pid)[: plan.stub_at] == plan.pristine[: plan.stub_at]
+    found = preflight.clock_mechanism()
     assert found["works"], found
 
 
-def test_many_clocks_are_observed_in_one_go_where_code_is_guarded(guarded):
-    with child() as pid:
-        code = vdso.read_whole(pid)
+def test_many_clocks_are_read_quickly_where_code_is_guarded(guarded):
+    with sleeping_child() as pid:
+        code = vdso.read_vdso(pid)
     start = time.monotonic()
-    assert len(observe(dict.fromkeys(range(20), code))) == 20
+    assert len(read_clocks(dict.fromkeys(range(20), code))) == 20
     assert time.monotonic() - start < 2
 
 
-def test_a_code_that_cannot_be_written_or_run_is_left_out(monkeypatch):
-    monkeypatch.setattr(vdso.Memory, "write", lambda self, at, data, stopped=None: (_ for _ in ()).throw(OSError(errno.EIO, "no")))
-    assert observe({1: vdso.image().pristine}) == {}
-    monkeypatch.setattr(vdso, "apply", lambda *_: None)
-    monkeypatch.setattr(vdso, "remove", lambda *_: None)
-    found = trial.clock_mechanism()
+def test_vdso_that_cannot_be_written_or_run_is_omitted(monkeypatch):
+    monkeypatch.setattr(vdso.VdsoMemory, "write", lambda self, at, data, stopped=None: (_ for _ in ()).throw(OSError(errno.EIO, "no")))
+    assert read_clocks({1: vdso.plan_patch().pristine}) == {}
+    monkeypatch.setattr(vdso, "install_patch", lambda *_: None)
+    monkeypatch.setattr(vdso, "remove_patch", lambda *_: None)
+    found = preflight.clock_mechanism()
     assert not found["works"] and found["why"] == "the changed clock code of a process cannot be run"
 
 
 @pytest.mark.parametrize(("scope", "way_out"), [("3", "ptrace_scope below 3"), ("1", "CAP_SYS_PTRACE")])
-def test_the_way_out_is_the_one_that_helps(monkeypatch, tmp_path, scope, way_out):
+def test_hint_matches_the_ptrace_scope(monkeypatch, tmp_path, scope, way_out):
     (tmp_path / "scope").write_text(scope + "\n")
-    monkeypatch.setattr(trial, "YAMA", str(tmp_path / "scope"))
-    monkeypatch.setattr(vdso, "apply", lambda *_: (_ for _ in ()).throw(PermissionError(1, "Operation not permitted")))
-    found = trial.clock_mechanism()
+    monkeypatch.setattr(preflight, "PTRACE_SCOPE_PATH", str(tmp_path / "scope"))
+    monkeypatch.setattr(vdso, "install_patch", lambda *_: (_ for _ in ()).throw(PermissionError(1, "Operation not permitted")))
+    found = preflight.clock_mechanism()
     assert not found["works"] and way_out in found["mend"], found

@@ -5,24 +5,24 @@ import time
 
 import pytest
 
-from testkit.nemeses.clock_programs import apart, program
+from testkit.nemeses.clock_programs import measure_offset, start_program
 from testkit.nemeses.lab import AGENT, bare_agent
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 S = 1_000_000_000
-NEAR = 0.05
+TOLERANCE_S = 0.05
 
 
 @pytest.fixture(params=["python", "redis", "java", "node", "go"])
 def said(request, tmp_path):
-    made = program(request.param, tmp_path)
+    made = start_program(request.param, tmp_path)
     yield made
     made.process.kill()
     made.process.wait()
 
 
-def test_every_kind_is_seen_by_the_program_itself_and_is_gone_afterwards(said):
+def test_program_sees_bump_drift_and_strobe_until_they_are_undone(said):
     with bare_agent([sys.executable, "-I", "-u", str(AGENT)]) as ask:
         found = ask("open", run="langs", links=False)["mechanisms"]["clock"]
         if not found["works"]:
@@ -35,15 +35,15 @@ def test_every_kind_is_seen_by_the_program_itself_and_is_gone_afterwards(said):
 
         for offset in (3600, -5.25):
             skew("bump", offset_ns=round(offset * S))
-            assert abs(apart(said) - offset) < NEAR
+            assert abs(measure_offset(said) - offset) < TOLERANCE_S
             assert ask("undo", token="bump")["exercised"]
-            assert abs(apart(said)) < NEAR
+            assert abs(measure_offset(said)) < TOLERANCE_S
         skew("drift", rate=3.0)
-        first, start = apart(said), time.monotonic()
+        first, start = measure_offset(said), time.monotonic()
         time.sleep(0.3)
-        assert abs((apart(said) - first) - 2 * (time.monotonic() - start)) < 2 * NEAR
+        assert abs((measure_offset(said) - first) - 2 * (time.monotonic() - start)) < 2 * TOLERANCE_S
         ask("undo", token="drift")
         skew("strobe", strobe_ns=10 * S, strobe_period_ns=S // 5)
         assert {round(said.now() - time.time()) for _ in range(60) if not time.sleep(0.007)} == {0, 10}
         ask("undo", token="strobe")
-        assert abs(apart(said)) < NEAR and ask("traces") == {"traces": []}
+        assert abs(measure_offset(said)) < TOLERANCE_S and ask("traces") == {"traces": []}

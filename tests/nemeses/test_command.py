@@ -8,15 +8,15 @@ from typing import ClassVar
 
 import pytest
 
-from splitbrain.harness.cluster import Completed
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import View
-from splitbrain.harness.op import Op
-from splitbrain.harness.options import Option
-from splitbrain.harness.target import Node, Target
+from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses.command import Command
-from splitbrain.nemeses.schedule.parameters import parameters
-from splitbrain.nemeses.schedule.record import recorded
+from splitbrain.nemeses.schedule.parameters import parse_parameters
+from splitbrain.nemeses.schedule.record import record_schedule
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 from tests.nemeses.schedule_drivers import driver
 
@@ -67,17 +67,17 @@ class Plane:
         return await undo() if undo is not None else {"exercised": False, "in_place": True}
 
 
-async def ran(cluster, plane=None, target="n2", **params):
+async def run_command(cluster, plane=None, target="n2", **params):
     target_ = Db({"password": "hunter2", "user": "op"})
     view = View(["n1", "n2"], {}, None, Random(0), 1.0, running=SimpleNamespace(target=target_), cluster=cluster)
-    given = parameters(FAULTS["command"], {"run": "promote", **params}, "a test", failover_s=1.0)
+    given = parse_parameters(FAULTS["command"], {"run": "promote", **params}, "a test", failover_s=1.0)
     invocation = Op(4, 10**9, "nemesis:0", "invoke", "command", {"line": 0, "target": target, "params": given, "name": "go"})
     return invocation, await NemesisWorker(plane or Plane(), FAULTS, view, {}).invoke(invocation)
 
 
-async def test_a_command_gets_addresses_and_leaves_its_output_without_passwords():
+async def test_command_gets_addresses_and_its_output_has_passwords_masked():
     cluster, plane = Cluster(Completed(0, "connected with hunter2\n", "")), Plane()
-    _, done = await ran(cluster, plane)
+    _, done = await run_command(cluster, plane)
     assert (done.type, done.value["over"], done.value["nodes"]) == ("ok", True, ["n2"])
     assert done.value["evidence"]["nodes"]["n2"] == {"code": 0, "out": "connected with ***\n", "err": "", "in_place": True}
     ((node, argv, limit_s, env),) = cluster.ran
@@ -93,24 +93,24 @@ async def test_a_command_gets_addresses_and_leaves_its_output_without_passwords(
     }
 
 
-async def test_beside_the_nodes_addresses_are_those_of_clients():
+async def test_command_beside_the_nodes_gets_client_addresses():
     run = "echo $SPLITBRAIN_NAME $SPLITBRAIN_ADDRESS:$SPLITBRAIN_PORT"
-    _, done = await ran(Cluster(), target="all", where="beside", run=run)
+    _, done = await run_command(Cluster(), target="all", where="beside", run=run)
     outputs = {node: end["out"] for node, end in done.value["evidence"]["nodes"].items()}
     assert outputs == {"n1": "shop-db-1 127.0.0.1:30000\n", "n2": "shop-db-2 127.0.0.1:30001\n"}
 
 
-async def test_a_command_that_fails_is_not_in_place_but_is_replayed():
-    invocation, done = await ran(Cluster(Completed(1, "", "no\x1b[2J\nhunter2 is wrong\n")))
+async def test_failed_command_is_reported_and_still_recorded_for_replay():
+    invocation, done = await run_command(Cluster(Completed(1, "", "no\x1b[2J\nhunter2 is wrong\n")))
     assert (done.type, done.error) == ("fail", "exit code 1 in n2; it said last: *** is wrong")
     invocation.index, done.index = 4, 5
-    (line,) = tomllib.loads(recorded([invocation, done], 0, FAULTS))["line"]
+    (line,) = tomllib.loads(record_schedule([invocation, done], 0, FAULTS))["line"]
     assert line == {"at": "1s", "fault": "command", "target": ["n2"], "run": "promote"}
 
 
-async def test_the_end_of_the_run_ends_a_command():
+async def test_end_of_run_cancels_a_command():
     cluster, plane = Cluster(), Plane()
-    running = asyncio.ensure_future(ran(cluster, plane))
+    running = asyncio.ensure_future(run_command(cluster, plane))
     while not cluster.ran:
         await asyncio.sleep(0)
     assert (await plane.undo("4"))["in_place"]
@@ -128,12 +128,12 @@ async def test_the_end_of_the_run_ends_a_command():
         (["command"], "", "a command cannot be drawn at random"),
     ],
 )
-def test_what_is_no_command(tmp_path, nemesis, text, says):
+def test_invalid_command_line_is_refused(tmp_path, nemesis, text, says):
     with pytest.raises(UsageError, match=says):
         driver(tmp_path, text, nemesis=nemesis)
 
 
-def test_a_schedule_names_its_commands(tmp_path):
+def test_schedule_lists_its_commands(tmp_path):
     text = '[[line]]\nat = 1\nfault = "kill"\n[[line]]\nat = "2s"\nname = "go"\nfault = "command"\ntarget = "n1|n2"\nrun = "a | b"'
     (command,) = driver(tmp_path, text).commands
     assert command == {"line": 2, "name": "go", "target": "n1|n2", "run": "a | b", "where": "node", "limit": 10.0, "leaves": ""}

@@ -4,16 +4,16 @@ from itertools import pairwise
 
 import pytest
 
-from splitbrain.harness.by_hand.look import Found, Row, _tell
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.cli.diagnostics.look import SystemReport, NodeRow, _apply_survey
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.systems.facts import Survey
+from splitbrain.harness.core.protocols.containers import Survey
 
 SEEDS = range(1, 21)
 
 
-def draw(target, nodes, seed, nemesis, **given):
+def random_schedule(target, nodes, seed, nemesis, **given):
     setup = set_up(Plan(target, nodes=nodes, seed=seed, nemesis=nemesis.split(","), **given))
     return setup.schedule(setup.nodes)
 
@@ -23,49 +23,49 @@ def draw(target, nodes, seed, nemesis, **given):
 @pytest.mark.parametrize("failover_s", [0.5, 1.5, 6.0])
 def test_the_primary_is_partitioned_for_two_elections_with_no_other_fault(nemesis, nodes, failover_s):
     for seed in SEEDS[:5]:
-        first, *others = draw("etcd", nodes, seed, nemesis, target_options={"T": failover_s}).lines
+        first, *others = random_schedule("etcd", nodes, seed, nemesis, target_options={"T": failover_s}).lines
         assert (first.fault, first.target, first.params["shape"]) == ("partition", "primary-or-one", "split")
         assert first.lasts > 2 * failover_s and others
         assert all(line.at[0] > first.at[0] + first.lasts for line in others if line.at)
 
 
 def test_without_partitions_another_fault_provokes_the_failover():
-    first = draw("etcd", 3, 1, "clock,pause").lines[0]
+    first = random_schedule("etcd", 3, 1, "clock,pause").lines[0]
     assert (first.fault, first.target, first.lasts) == ("pause", "primary-or-one", 5.0)
 
 
-def test_the_hint_of_a_short_run_gives_a_failover():
+def test_hint_for_a_short_run_leaves_time_for_a_failover():
     slow = {"target_options": {"T": 20.0}}
-    assert draw("etcd", 3, 1, "partition", **slow).failover_hint == "--time-limit 84 leaves time for one"
-    longer = draw("etcd", 3, 1, "partition", time_limit=84.0, **slow)
+    assert random_schedule("etcd", 3, 1, "partition", **slow).failover_hint == "--time-limit 84 leaves time for one"
+    longer = random_schedule("etcd", 3, 1, "partition", time_limit=84.0, **slow)
     assert longer.lines[0].lasts == 42.0 and not longer.failover_hint
 
 
 def test_a_system_without_elections_gets_no_opening_partition():
-    assert len({draw("quorum_store", 3, seed, "partition").lines[0].lasts for seed in SEEDS}) > 10
+    assert len({random_schedule("quorum_store", 3, seed, "partition").lines[0].lasts for seed in SEEDS}) > 10
 
 
 def test_the_default_mix_cuts_off_the_clients_of_a_single_node():
-    lines = [line for seed in SEEDS for line in draw("etcd", 1, seed, "default").lines]
+    lines = [line for seed in SEEDS for line in random_schedule("etcd", 1, seed, "default").lines]
     kinds = {line.fault for line in lines}
     assert {"clients", "kill", "pause"} <= kinds and not kinds & {"partition", "delay", "loss", "flap", "reset", "rate", "dns"}
     assert all(line.injection(0).target != "minority" for line in lines)
 
 
-def test_the_faults_of_a_single_node_take_turns_and_all_have_a_target():
+def test_faults_on_a_single_node_do_not_overlap_and_select_it():
     for seed in SEEDS:
-        lines = draw("etcd", 1, seed, "clients,pause,kill", time_limit=12.0).lines
+        lines = random_schedule("etcd", 1, seed, "clients,pause,kill", time_limit=12.0).lines
         assert [line.fault for line in lines].index("kill") == 2
         assert all(a.at[0] + a.lasts < b.at[0] < 12 for a, b in pairwise(lines))
         assert all(line.target != "minority" for line in lines)
 
 
-def test_every_shipped_fault_says_what_it_provokes():
-    assert [name for name in names("faults") if not getattr(find("faults", name), "provokes", ())] == ["command"]
+def test_every_shipped_fault_declares_what_it_provokes():
+    assert [name for name in list_registered("faults") if not getattr(find("faults", name), "provokes", ())] == ["command"]
 
 
 @pytest.mark.parametrize(("nodes", "first"), [(1, "clients"), (3, "partition")])
 def test_look_proposes_a_partition_only_between_several_nodes(nodes, first):
-    found = Found("redis", "Redis", [Row(f"n{number}", f"db_{number}", "") for number in range(nodes)])
-    _tell(found, Survey(faults=("partition", "pause", "kill")))
+    found = SystemReport("redis", "Redis", [NodeRow(f"n{number}", f"db_{number}", "") for number in range(nodes)])
+    _apply_survey(found, Survey(faults=("partition", "pause", "kill")))
     assert found.faults == [first, "pause", "kill"]

@@ -11,9 +11,9 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import View
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.agent.disks import loops, volumes
 from splitbrain.nemeses.agent.disks.shutdown import shut_down
 from splitbrain.nemeses.bit_flip import BitFlip
@@ -22,7 +22,7 @@ from splitbrain.nemeses.disk_eio import DiskEio
 from splitbrain.nemeses.disk_full import DiskFull
 from splitbrain.nemeses.disk_slow import DiskSlow
 from splitbrain.nemeses.power import Power
-from splitbrain.nemeses.shared.damage import same_minority
+from splitbrain.nemeses.shared.damage import fixed_minority
 from splitbrain.nemeses.truncate import Truncate
 from testkit.nemeses.disk_lab import AGENT, DiskLab, lab, needs_disks, until
 
@@ -36,7 +36,7 @@ def view(disk_lab, seed=1):
     return View([node.name for node in disk_lab.nodes], {}, no_primaries, Random(seed), 1.0)
 
 
-async def strike(disk_lab, fault, targets, token="1", **params):
+async def inject_fault(disk_lab, fault, targets, token="1", **params):
     """Inject a fault with its defaults and these parameters."""
     return await fault.inject(disk_lab.plane, token, targets, {**fault.params, **params}, view(disk_lab))
 
@@ -46,7 +46,7 @@ async def test_power_loss_keeps_what_was_synced_and_loses_the_rest(tmp_path):
         saved = {node: writer.done() for node, writer in disk_lab.writers.items()}
         await disk_lab.plane.settle_disks()
         await until(lambda: all(writer.done() > saved[node] + 100 for node, writer in disk_lab.writers.items()), 10)
-        outcome = await strike(disk_lab, Power(), ["n1", "n2"])
+        outcome = await inject_fault(disk_lab, Power(), ["n1", "n2"])
         assert outcome.result == "injected", outcome.why
         done = {node: writer.done() for node, writer in disk_lab.writers.items()}
         assert not any(writer.errors() for writer in disk_lab.writers.values())  # no node saw an error before it was killed
@@ -64,30 +64,30 @@ async def test_power_loss_keeps_what_was_synced_and_loses_the_rest(tmp_path):
 
 
 @pytest.mark.parametrize(("journal", "kept"), [("written", True), ("lost", False)])
-async def test_a_rename_that_nobody_synced_is_kept_with_the_journal_alone(tmp_path, journal, kept):
+async def test_unsynced_rename_survives_only_if_the_journal_is_written(tmp_path, journal, kept):
     async with lab(tmp_path, 1) as disk_lab:
         os.kill((await disk_lab.status("n1")).pids[0], signal.SIGSTOP)  # its syncs would write the journal
         old, new = disk_lab.path("n1", "old"), disk_lab.path("n1", "new")
         old.write_text("whole")
         await disk_lab.plane.settle_disks()
         old.rename(new)
-        await strike(disk_lab, Power(), ["n1"], journal=journal)
+        await inject_fault(disk_lab, Power(), ["n1"], journal=journal)
         await Power().heal(disk_lab.plane, "1")
         assert new.exists() is kept and old.exists() is not kept
 
 
-async def test_a_node_that_is_down_is_left_out_of_a_power_cut(tmp_path):
+async def test_power_loss_leaves_out_a_node_that_is_down(tmp_path):
     async with lab(tmp_path) as disk_lab:
         await disk_lab.plane.kill("k", ["n1"])
-        outcome = await strike(disk_lab, Power(), ["n1"])
+        outcome = await inject_fault(disk_lab, Power(), ["n1"])
         assert outcome.result == "skipped" and "down already" in outcome.why
-        outcome = await strike(disk_lab, Power(), ["n1", "n2"], "2")
+        outcome = await inject_fault(disk_lab, Power(), ["n1", "n2"], "2")
         assert outcome.result == "injected" and outcome.evidence["left_out"] == ["n1"]
         assert (await disk_lab.plane.heal())["healed"]
         assert all(writer.process.poll() is None for writer in disk_lab.writers.values())
 
 
-async def test_when_a_node_dies_under_a_power_cut_the_others_may_end_with_their_disks(tmp_path, monkeypatch):
+async def test_power_loss_fails_and_is_undone_if_a_node_dies_during_it(tmp_path, monkeypatch):
     async with lab(tmp_path) as disk_lab:
         inject, emitted = disk_lab.plane.inject, []
 
@@ -98,16 +98,16 @@ async def test_when_a_node_dies_under_a_power_cut_the_others_may_end_with_their_
 
         monkeypatch.setattr(disk_lab.plane, "inject", after_a_death)
         monkeypatch.setattr(disk_lab.plane, "emit", lambda event, fields: emitted.append((event, fields["nodes"])))
-        outcome = await strike(disk_lab, Power(), ["n1", "n2"])
+        outcome = await inject_fault(disk_lab, Power(), ["n1", "n2"])
         assert outcome.result == "failed" and "n1 has no process to stop" in outcome.why
         assert emitted == [("may-exit", ["n1", "n2"]), ("may-exit-no-more", ["n1", "n2"])]  # what failed is undone at once
         monkeypatch.undo()
         assert (await disk_lab.plane.heal())["healed"]
 
 
-async def test_a_full_disk_is_met_by_the_node_and_is_free_again(tmp_path):
+async def test_full_disk_gives_enospc_until_healed(tmp_path):
     async with lab(tmp_path) as disk_lab:
-        outcome = await strike(disk_lab, DiskFull(), ["n1"])
+        outcome = await inject_fault(disk_lab, DiskFull(), ["n1"])
         assert outcome.result == "injected", outcome.why
         assert outcome.evidence["nodes"]["n1"]["free_bytes"] <= 8192
         await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)
@@ -119,16 +119,16 @@ async def test_a_full_disk_is_met_by_the_node_and_is_free_again(tmp_path):
         assert (await disk_lab.plane.traces()) == []
 
 
-async def test_room_that_nobody_took_is_not_exercised(tmp_path):
+async def test_full_disk_is_not_exercised_if_space_remains(tmp_path):
     async with lab(tmp_path, 1) as disk_lab:
-        await strike(disk_lab, DiskFull(), ["n1"], left_bytes=1 << 26)
+        await inject_fault(disk_lab, DiskFull(), ["n1"], left_bytes=1 << 26)
         healed = await DiskFull().heal(disk_lab.plane, "1")
         assert not healed.evidence["exercised"]
 
 
-async def test_a_dead_disk_is_an_error_until_it_is_mounted_anew(tmp_path):
+async def test_failed_disk_gives_eio_until_remounted(tmp_path):
     async with lab(tmp_path) as disk_lab:
-        outcome = await strike(disk_lab, DiskEio(), ["n1"])
+        outcome = await inject_fault(disk_lab, DiskEio(), ["n1"])
         assert outcome.result == "injected", outcome.why
         await until(lambda: disk_lab.writers["n1"].errors() & {"EIO"}, 5)
         assert not disk_lab.writers["n2"].errors()
@@ -141,14 +141,14 @@ async def test_a_dead_disk_is_an_error_until_it_is_mounted_anew(tmp_path):
         assert kinds.count("may-exit") == kinds.count("may-exit-no-more") == 1
 
 
-async def test_a_disk_that_somebody_holds_stays_dead_and_its_node_down_until_it_is_let_go(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.planes.disks.BUSY_S", 0.1)
+async def test_busy_disk_keeps_its_node_down_until_released(tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.harness.clusters.backends.disks.BUSY_TIMEOUT_S", 0.1)
     async with lab(tmp_path) as disk_lab:
         argv = disk_lab.inside(["unshare", "--mount", "--propagation", "private", "sleep", "600"])  # with a copy of every mount
         copy = await asyncio.create_subprocess_exec(*argv)
         await until(lambda: Path(f"/proc/{copy.pid}/cmdline").read_bytes().startswith(b"sleep"), 5)
         try:
-            outcome = await strike(disk_lab, Power(), ["n1"])
+            outcome = await inject_fault(disk_lab, Power(), ["n1"])
             assert outcome.result == "failed" and f"process {copy.pid} (sleep 600) still uses" in outcome.why, outcome.why
             healed = await disk_lab.plane.heal()
         finally:
@@ -162,7 +162,7 @@ async def test_a_disk_that_somebody_holds_stays_dead_and_its_node_down_until_it_
 
 async def test_a_slow_disk_is_measured_by_the_node_itself(tmp_path):
     async with lab(tmp_path) as disk_lab:
-        outcome = await strike(disk_lab, DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
+        outcome = await inject_fault(disk_lab, DiskSlow(), ["n1"], kib_per_s=0, ops_per_s=8)
         if outcome.result != "injected" and "cgroup" in outcome.why:
             pytest.skip(outcome.why)
         assert outcome.result == "injected", outcome.why
@@ -183,48 +183,48 @@ async def test_a_flipped_bit_is_read_back_and_replays_exactly(tmp_path):
     async with lab(tmp_path, 3, ["n3"]) as disk_lab:
         await disk_lab.kill(["n3"])
         before = disk_lab.path("n3", "synced").read_bytes()
-        outcome = await strike(disk_lab, BitFlip(), ["n3"], files="synced", count=3)
+        outcome = await inject_fault(disk_lab, BitFlip(), ["n3"], files="synced", count=3)
         assert outcome.result == "injected", outcome.why
         after = disk_lab.path("n3", "synced").read_bytes()
         acts = outcome.evidence["replay"]["exact"]["n3"]
         differ = {(offset, bit) for offset, (a, b) in enumerate(zip(before, after)) for bit in range(8) if (a ^ b) >> bit & 1}
         assert differ == {(act[2], act[3]) for act in acts} and len(differ) == 3
-        await strike(disk_lab, BitFlip(), ["n3"], "2", exact={"n3": acts})
+        await inject_fault(disk_lab, BitFlip(), ["n3"], "2", exact={"n3": acts})
         assert disk_lab.path("n3", "synced").read_bytes() == before
 
 
-async def test_damage_strikes_a_service_that_is_down_and_spares_a_majority(tmp_path):
+async def test_damage_kills_the_node_first_and_spares_a_majority(tmp_path):
     async with lab(tmp_path, 3, ["n2", "n3"]) as disk_lab:
-        outcome = await strike(disk_lab, BitFlip(), ["n3"])
+        outcome = await inject_fault(disk_lab, BitFlip(), ["n3"])
         assert outcome.result == "injected", outcome.why
         assert "n3 is killed" in await disk_lab.plane.traces()
         healed = await BitFlip().heal(disk_lab.plane, "1")
         assert healed.result == "healed" and healed.evidence["exercised"]
         with pytest.raises(Unsupported, match="minority"):
-            await strike(disk_lab, Truncate(), ["n2"], "2")
-        assert (await strike(disk_lab, Truncate(), ["n2"], "2", majority_too=True)).result == "injected"
+            await inject_fault(disk_lab, Truncate(), ["n2"], "2")
+        assert (await inject_fault(disk_lab, Truncate(), ["n2"], "2", majority_too=True)).result == "injected"
         assert (await Truncate().heal(disk_lab.plane, "2")).result == "healed"
 
 
-async def test_a_cut_file_is_shorter_and_chunks_are_where_they_do_not_belong(tmp_path):
+async def test_truncate_shortens_a_file_and_chunks_copies_within_one(tmp_path):
     async with lab(tmp_path, 3, ["n3"]) as disk_lab:
         await until(lambda: disk_lab.writers["n3"].done() > 120, 10)
         await disk_lab.kill(["n3"])
         size = disk_lab.path("n3", "lazy").stat().st_size
-        outcome = await strike(disk_lab, Truncate(), ["n3"], files="lazy", bytes=500)
+        outcome = await inject_fault(disk_lab, Truncate(), ["n3"], files="lazy", bytes=500)
         (act,) = outcome.evidence["replay"]["exact"]["n3"]
         assert disk_lab.path("n3", "lazy").stat().st_size == size - act[2] and 1 <= act[2] <= 500
-        outcome = await strike(disk_lab, Chunks(), ["n3"], "2", files="synced", chunk_kib=1)
+        outcome = await inject_fault(disk_lab, Chunks(), ["n3"], "2", files="synced", chunk_kib=1)
         ((_, path, source, target, length),) = outcome.evidence["replay"]["exact"]["n3"]
         now = disk_lab.path("n3", path).read_bytes()
         assert length == 1024 and now[source : source + length] == now[target : target + length]
 
 
-async def test_a_lost_write_is_what_stood_there_before(tmp_path):
+async def test_restored_chunk_has_its_earlier_content(tmp_path):
     async with lab(tmp_path, 3, ["n3"]) as disk_lab:
         place = disk_lab.path("n3", "state")
         place.write_bytes(b"a" * 8192)
-        outcome_of = strike(disk_lab, Chunks(), ["n3"], files="state", how="restore", age=0.5, service="alive", chunk_kib=4)
+        outcome_of = inject_fault(disk_lab, Chunks(), ["n3"], files="state", how="restore", age=0.5, service="alive", chunk_kib=4)
         task = asyncio.ensure_future(outcome_of)
         await asyncio.sleep(0.25)
         place.write_bytes(b"b" * 8192)
@@ -241,25 +241,25 @@ async def test_in_the_helix_layout_no_chunk_is_damaged_twice(tmp_path):
         await disk_lab.kill(["n1", "n2", "n3"])
         for node in ("n1", "n2", "n3"):
             disk_lab.path(node, "table").write_bytes(bytes(64 * 1024))
-        outcome = await strike(disk_lab, BitFlip(), ["n1", "n2", "n3"], files="table", layout="helix", chunk_kib=1, count=60)
+        outcome = await inject_fault(disk_lab, BitFlip(), ["n1", "n2", "n3"], files="table", layout="helix", chunk_kib=1, count=60)
         assert outcome.result == "injected", outcome.why
         chunks = [{act[2] // 1024 for act in acts} for acts in outcome.evidence["replay"]["exact"].values()]
         assert all(chunks) and sum(map(len, chunks)) == len(set.union(*chunks))
         with pytest.raises(Unsupported):
-            await strike(disk_lab, BitFlip(), ["n1"], "2")
+            await inject_fault(disk_lab, BitFlip(), ["n1"], "2")
 
 
-async def test_no_file_that_fits_is_said(tmp_path):
+async def test_pattern_that_matches_no_file_is_reported(tmp_path):
     async with lab(tmp_path, 3, ["n3"]) as disk_lab:
-        outcome = await strike(disk_lab, BitFlip(), ["n3"], files="*.wal")
+        outcome = await inject_fault(disk_lab, BitFlip(), ["n3"], files="*.wal")
         assert outcome.result == "failed" and "no file fits *.wal" in outcome.why
         assert disk_lab.writers["n3"].process.poll() is None
 
 
-async def test_the_agents_death_gives_room_back_and_a_dead_disk_is_still_revived(tmp_path):
+async def test_agent_death_frees_space_and_failed_disk_is_still_remounted(tmp_path):
     async with lab(tmp_path) as disk_lab:
-        await strike(disk_lab, DiskFull(), ["n1"])
-        await strike(disk_lab, DiskEio(), ["n2"], "2")
+        await inject_fault(disk_lab, DiskFull(), ["n1"])
+        await inject_fault(disk_lab, DiskEio(), ["n2"], "2")
         await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)
         os.kill(disk_lab.plane.agent_pids[0], signal.SIGKILL)
         done = disk_lab.writers["n1"].done()
@@ -270,10 +270,10 @@ async def test_the_agents_death_gives_room_back_and_a_dead_disk_is_still_revived
         await until(lambda: disk_lab.writers["n2"].done() > 10, 5)
 
 
-async def test_power_and_full_meet_on_one_disk(tmp_path):
+async def test_disk_is_full_again_after_power_loss(tmp_path):
     async with lab(tmp_path, 1) as disk_lab:
-        await strike(disk_lab, DiskFull(), ["n1"])
-        outcome = await strike(disk_lab, Power(), ["n1"], "2")
+        await inject_fault(disk_lab, DiskFull(), ["n1"])
+        outcome = await inject_fault(disk_lab, Power(), ["n1"], "2")
         assert outcome.result == "injected", outcome.why
         await Power().heal(disk_lab.plane, "2")
         await until(lambda: disk_lab.writers["n1"].errors() == {"ENOSPC"}, 10)  # it is full again
@@ -281,17 +281,17 @@ async def test_power_and_full_meet_on_one_disk(tmp_path):
         await until(lambda: disk_lab.writers["n1"].done() > 10, 5)
 
 
-async def test_a_disk_of_others_is_left_alone(tmp_path):
+async def test_foreign_disk_is_never_shut_down(tmp_path):
     place = {"root": "", "data": str(tmp_path), "disk": str(tmp_path), "device": "/dev/loop0", "pids": []}
     report = shut_down("nobody", {"n1": place}, "lost", seen=False)
     assert not report["n1"]["in_place"] and "left alone" in report["n1"]["why"]
     (tmp_path / "still").write_text("writable")
 
 
-async def test_volumes_are_dropped_by_name_and_nobody_elses(tmp_path):
+async def test_only_the_named_runs_volumes_are_removed(tmp_path):
     disk_lab = DiskLab(tmp_path / "a", 1)
     try:
-        assert volumes.drop("another") == ([], [])
+        assert volumes.remove_volumes("another") == ([], [])
         assert disk_lab.left() and all(loops.belongs_to(disk_lab.run_id, device) for device in disk_lab.devices.values())
         for fd in disk_lab.held:
             os.close(fd)
@@ -303,14 +303,14 @@ async def test_volumes_are_dropped_by_name_and_nobody_elses(tmp_path):
         disk_lab.close()
 
 
-async def test_without_the_right_to_loop_devices_nothing_is_left_and_the_way_out_is_said(tmp_path):
+async def test_missing_loop_permission_gives_a_hint_and_leaves_nothing(tmp_path):
     plan = {"run": "poor", "nodes": {"n1": {"image": f"{tmp_path}/x.img", "mount": ""}}, "autoclear": True}
     read_end, write_end = os.pipe()
     child = os.fork()
     if child == 0:
         os.setgid(65534)
         os.setuid(65534)
-        os.write(write_end, json.dumps(volumes.make(plan)).encode())
+        os.write(write_end, json.dumps(volumes.create_volumes(plan)).encode())
         os._exit(0)
     answer = json.loads(os.read(read_end, 65536))
     await asyncio.to_thread(os.waitpid, child, 0)
@@ -318,8 +318,8 @@ async def test_without_the_right_to_loop_devices_nothing_is_left_and_the_way_out
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_drawn_damage_strikes_the_same_minority():
+async def test_random_damage_always_selects_the_same_minority():
     names = [Node(f"n{i}", i).name for i in range(1, 6)]
-    assert same_minority(names) == ["n4", "n5"] and same_minority(["n1", "n2"]) == []
+    assert fixed_minority(names) == ["n4", "n5"] and fixed_minority(["n1", "n2"]) == []
     draws = [fault.draw(Random(seed), names, 1.0)[0] for fault in (BitFlip(), Truncate(), Chunks()) for seed in range(5)]
     assert all(target == ["n4", "n5"] for target in draws)

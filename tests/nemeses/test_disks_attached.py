@@ -7,15 +7,15 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.cluster import Attach, ClusterSpec
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import View
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.disk_eio import DiskEio
 from splitbrain.nemeses.disk_full import DiskFull
 from splitbrain.nemeses.disk_slow import DiskSlow
 from splitbrain.nemeses.power import Power
-from testkit.nemeses.disk_clusters import DiskWriter, nobody
+from testkit.nemeses.disk_clusters import DiskWriter, no_primaries
 from testkit.nemeses.disk_lab import WRITER
 from tests.nemeses.docker_marks import no_docker
 
@@ -65,7 +65,7 @@ async def attached(tmp_path_factory):
 
 
 def view():
-    return View(["n1", "n2", "n3"], {}, nobody, Random(3), 1.0)
+    return View(["n1", "n2", "n3"], {}, no_primaries, Random(3), 1.0)
 
 
 async def test_a_bit_of_an_attached_container_is_flipped_while_it_is_down(attached):
@@ -96,7 +96,7 @@ async def test_a_slow_disk_that_only_others_use_is_not_exercised(attached):
     assert (outcome.result, healed.result, healed.evidence["exercised"]) == ("injected", "healed", False)
 
 
-async def test_the_disk_of_an_attached_container_is_slow_for_it_alone(attached):
+async def test_slow_disk_is_exercised_by_the_containers_own_writes(attached):
     params = {**DiskSlow.params, "kib_per_s": 0, "ops_per_s": 8}
     outcome = await DiskSlow().inject(attached.plane, "2", ["n1"], params, view())
     assert outcome.result == "injected", outcome.why

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from splitbrain.nemeses.agent.disks import loops, volumes
-from testkit.nemeses.disk_lab import why_not
-from tests.harness.runs import begin, folder_of, gone, splitbrain, until_phase
+from testkit.nemeses.disk_lab import skip_reason
+from tests.harness.runs import start_command, find_only_run, wait_until_false, splitbrain, wait_for_phase
 from tests.nemeses.docker_marks import DOCKER, TOP, no_docker
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-needs_disks = pytest.mark.skipif(bool(why_not()), reason=why_not() or "disks")
+needs_disks = pytest.mark.skipif(bool(skip_reason()), reason=skip_reason() or "disks")
 
 
 CLUSTERS = ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", marks=DOCKER)]
@@ -24,7 +24,7 @@ CLUSTERS = ["local", pytest.param("docker", marks=DOCKER), pytest.param("ssh", m
 @needs_disks
 @pytest.mark.slow
 @pytest.mark.parametrize("cluster", CLUSTERS)
-def test_every_disk_fault_is_seen_from_outside_and_over_afterwards(cluster, tmp_path):
+def test_every_disk_fault_takes_effect_and_is_healed(cluster, tmp_path):
     argv = [sys.executable, "-P", "-m", "testkit.nemeses.disk_clusters", cluster, str(tmp_path)]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr
@@ -43,9 +43,9 @@ def test_every_disk_fault_is_seen_from_outside_and_over_afterwards(cluster, tmp_
     assert all(rows[fault]["after_heal"]["damage_stays"] for fault in ("bit_flip", "truncate", "chunks"))
 
 
-HOLDS = """
+SANDBOX_SCRIPT = """
 import sys
-from splitbrain.harness.clusters.local.bubble import run_in_bubble
+from splitbrain.harness.clusters.local.sandbox import run_in_bubble
 def main():
     print("made", flush=True)
     sys.stdin.readline()
@@ -55,21 +55,21 @@ sys.exit(run_in_bubble(main))
 
 
 @needs_disks
-def test_a_local_run_holds_no_disk_of_anothers(tmp_path):
+def test_local_sandbox_does_not_hold_another_runs_disk(tmp_path):
     """The sandbox copies the host's mounts. If it kept them, another run could not remount its disk after a power loss."""
     run, mount = f"held{os.getpid()}", tmp_path / "disk"
     plan = {"run": run, "nodes": {"n1": {"image": str(tmp_path / loops.image_name(run, "n1")), "mount": str(mount)}}, "autoclear": False}
-    (device,) = volumes.make(plan)["devices"].values()
+    (device,) = volumes.create_volumes(plan)["devices"].values()
     try:
-        sandbox = subprocess.Popen([sys.executable, "-c", HOLDS], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        sandbox = subprocess.Popen([sys.executable, "-c", SANDBOX_SCRIPT], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         assert sandbox.stdout.readline() == "made\n"
-        assert volumes.in_use(device) and (mount / "data").is_dir()  # outside nothing was unmounted
+        assert volumes.is_in_use(device) and (mount / "data").is_dir()  # outside nothing was unmounted
         volumes.unmount(str(mount))
-        assert gone(lambda: volumes.in_use(device), 3)
+        assert wait_until_false(lambda: volumes.is_in_use(device), 3)
         sandbox.communicate("\n")
         assert sandbox.returncode == 0
     finally:
-        volumes.drop(run)
+        volumes.remove_volumes(run)
 
 
 SCHEDULE = """
@@ -90,7 +90,7 @@ for = "0.7s"
 @needs_disks
 @pytest.mark.slow
 @pytest.mark.parametrize(("fsync", "valid"), [("always", True), ("never", False)])
-def test_a_power_cut_of_all_loses_what_a_store_did_not_sync_and_nothing_else(fsync, valid, tmp_path):
+def test_power_loss_on_all_nodes_loses_only_unsynced_writes(fsync, valid, tmp_path):
     schedule = tmp_path / "schedule.toml"
     schedule.write_text(SCHEDULE)
     done = splitbrain("run", "quorum_store", "-o", f"fsync={fsync}", "--schedule", schedule, "--healthy", 1, "--time-limit", 4,
@@ -98,17 +98,17 @@ def test_a_power_cut_of_all_loses_what_a_store_did_not_sync_and_nothing_else(fsy
     results = json.loads(done.stdout)
     assert results["valid"] is valid, results["reason"]
     assert all(facts["exercised"] for facts in results["coverage"]["faults"].values())
-    assert str(folder_of(tmp_path / "store").resolve()) not in "".join(map(_text, Path("/sys/block").glob("loop*/loop/backing_file")))
+    assert str(find_only_run(tmp_path / "store").resolve()) not in "".join(map(_text, Path("/sys/block").glob("loop*/loop/backing_file")))
 
 
 @needs_disks
 @pytest.mark.slow
 def test_kill_9_of_the_harness_leaves_no_disk_behind(tmp_path):
-    run = begin("run", "quorum_store", "--nemesis", "power,disk_full,disk_eio,disk_slow", "--time-limit", 60, "--healthy", 1,
+    run = start_command("run", "quorum_store", "--nemesis", "power,disk_full,disk_eio,disk_slow", "--time-limit", 60, "--healthy", 1,
                 "--interval", 2, "--store", tmp_path, "--quiet")  # fmt: skip
-    folder = until_phase(tmp_path, "fault")
+    folder = wait_for_phase(tmp_path, "fault")
     mark = str(folder.resolve())
-    gone(lambda: b'"result"' not in (folder / "history.jsonl").read_bytes(), 20)
+    wait_until_false(lambda: b'"result"' not in (folder / "history.jsonl").read_bytes(), 20)
 
     def disks():
         found = [file for file in Path("/sys/block").glob("loop*/loop/backing_file") if mark in _text(file)]
@@ -117,7 +117,7 @@ def test_kill_9_of_the_harness_leaves_no_disk_behind(tmp_path):
     assert len(disks()) >= 3
     run.kill()
     run.communicate(timeout=10)
-    assert gone(disks, 10), disks()
+    assert wait_until_false(disks, 10), disks()
 
 
 @needs_disks

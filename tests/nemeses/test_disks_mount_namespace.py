@@ -43,7 +43,7 @@ print(json.dumps({**said, "left": loops.backing(mine), "dropped": volumes.drop(o
 
 
 @needs_disks
-def test_what_is_mounted_inside_is_seen_by_nobody_else_and_copies_of_others_are_let_go(tmp_path):
+def test_mounts_are_private_and_copies_of_other_runs_mounts_are_released(tmp_path):
     argv = ["unshare", "--mount", "--propagation", "private", sys.executable, "-c", SCRIPT, str(tmp_path)]
     done = subprocess.run(
         argv, env={**os.environ, "PYTHONPATH": str(TOP)}, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60

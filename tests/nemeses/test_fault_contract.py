@@ -12,19 +12,19 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness import registry
-from splitbrain.harness.errors import Unsupported
-from splitbrain.harness.fault import View
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.nemeses.schedule.parameters import parameters
+from splitbrain.harness.core import registry
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.nemeses import disk_lab
 from testkit.nemeses.lab import NET, Lab, needs_lab
-from testkit.nemeses.link_talk import Far
+from testkit.nemeses.link_talk import EchoServer
 
 NODES = ["n1", "n2", "n3"]
 # The faults that may be skipped here, each with a word from its reason. All others must be injected if their mechanism works.
-SKIPPED = {"dns": "name", "upgrade": "no target", "membership": "no target", "clients": "clients", "command": "no cluster"}
-ASKED = {"chunks": {"chunk_kib": 1}, "command": {"run": "true"}}  # defaults otherwise; the node's files are small
+SKIP_REASONS = {"dns": "name", "upgrade": "no target", "membership": "no target", "clients": "clients", "command": "no cluster"}
+PARAM_OVERRIDES = {"chunks": {"chunk_kib": 1}, "command": {"run": "true"}}  # defaults otherwise; the node's files are small
 TALK = f"import socket, sys\ns = socket.create_connection(('{NET}2', 9100))\nprint('on', flush=True)\nsys.stdin.read()"
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab, pytest.mark.asyncio(loop_scope="module")]
@@ -38,7 +38,7 @@ async def beside():
     enter = ["nsenter", "--net=" + lab.netns("n1")]
     try:
         await plane.open()
-        with Far(["nsenter", "--net=" + lab.netns("n2")], NET + "2"):
+        with EchoServer(["nsenter", "--net=" + lab.netns("n2")], NET + "2"):
             pipe = subprocess.PIPE
             talker = await asyncio.create_subprocess_exec(*enter, sys.executable, "-I", "-c", TALK, stdin=pipe, stdout=pipe)
             assert await talker.stdout.readline() == b"on\n"
@@ -53,21 +53,21 @@ async def beside():
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def on_a_disk(tmp_path_factory):
     """A fault backend for one node with its own volume. Two more exist in name only, so that it is a minority and may be damaged."""
-    if why := disk_lab.why_not():
+    if why := disk_lab.skip_reason():
         pytest.skip(why)
     async with disk_lab.lab(tmp_path_factory.mktemp("disk"), 3, ["n1"]) as made:
         yield made.plane
 
 
-async def nobody():
+async def no_primaries():
     return ()
 
 
-async def injected(fault, plane):
+async def inject_into_n1(fault, plane):
     """Inject the fault into n1 and return (result, reason, evidence). As in a run, a refusal by the backend counts as skipped."""
-    view = View(NODES, {}, nobody, Random(1), 1.0)
+    view = View(NODES, {}, no_primaries, Random(1), 1.0)
     try:
-        outcome = await fault.inject(plane, "1", ["n1"], parameters(fault, ASKED.get(fault.name, {}), "a test", failover_s=1.0), view)
+        outcome = await fault.inject(plane, "1", ["n1"], parse_parameters(fault, PARAM_OVERRIDES.get(fault.name, {}), "a test", failover_s=1.0), view)
     except Unsupported as refusal:
         return "skipped", str(refusal), {}
     return outcome.result, outcome.why, outcome.evidence
@@ -79,15 +79,15 @@ def plane(name, request):
     return request.getfixturevalue("on_a_disk" if effect.startswith("disk:") else "beside")
 
 
-@pytest.mark.parametrize("name", registry.names("faults"))
+@pytest.mark.parametrize("name", registry.list_registered("faults"))
 async def test_fault_contract(name, plane):
     fault = registry.find("faults", name)()
     assert fault.name == name and fault.title
     mechanism = (await plane.mechanisms()).get(fault.effect)
-    result, why, evidence = await injected(fault, plane)
+    result, why, evidence = await inject_into_n1(fault, plane)
     if result == "skipped":
-        assert SKIPPED.get(name, "") in why != "", why
-        assert name in SKIPPED or (mechanism is not None and not mechanism.works), why
+        assert SKIP_REASONS.get(name, "") in why != "", why
+        assert name in SKIP_REASONS or (mechanism is not None and not mechanism.works), why
     else:
         assert result == "injected", why
         assert evidence["in_place"] and evidence["mechanism"], evidence

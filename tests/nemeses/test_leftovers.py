@@ -13,10 +13,10 @@ import pytest
 from splitbrain.nemeses.agent import leftovers
 from splitbrain.nemeses.agent.limits import cgroups, rlimits
 from splitbrain.nemeses.agent.limits.scheduling import now_ticks
-from splitbrain.nemeses.agent.processes.process import identify
-from splitbrain.nemeses.agent.processes.values import where_of
+from splitbrain.nemeses.agent.processes.process import identify_process
+from splitbrain.nemeses.agent.processes.values import process_key
 from splitbrain.nemeses.agent.undo.claims import Claims
-from splitbrain.nemeses.agent.undo.kinds import KINDS, Kind
+from splitbrain.nemeses.agent.undo.kinds import KINDS, ValueKind
 from splitbrain.nemeses.agent.undo.shared_record import HOST
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -33,12 +33,12 @@ def service():
 
 
 def descriptors(pid):
-    return rlimits.soft_and_hard(pid, "fds")[0]
+    return rlimits.read_rlimit(pid, "fds")[0]
 
 
 @pytest.mark.parametrize("place", ["", HOST])
-def test_a_dead_runs_claims_are_ended_on_whichever_record_they_stand(service, place):
-    before, where = descriptors(service), where_of(identify(service))
+def test_dead_runs_claims_are_released_in_either_record(service, place):
+    before, where = descriptors(service), process_key(identify_process(service))
     claims = Claims()
     claims.configure(RUN, 60.0, place)
     assert claims.acquire("fds", {where: 5})[where].value == 5 == descriptors(service)
@@ -49,24 +49,24 @@ def test_a_dead_runs_claims_are_ended_on_whichever_record_they_stand(service, pl
 @contextlib.contextmanager
 def group(pid, controller):
     """Yield a control group that holds only this process and supports extended attributes."""
-    found = cgroups.tree(controller)
+    found = cgroups.find_hierarchy(controller)
     if found is None:
         pytest.skip(f"needs writable control groups of {controller}")
     home, folder = cgroups.group_of(pid, controller, found), Path(found.mount) / f"former_{os.getpid()}"
     folder.mkdir()
     try:
-        cgroups.move(pid, str(folder))
+        cgroups.move_to_group(pid, str(folder))
         os.setxattr(folder, "trusted.splitbrain.try", b"")
         os.removexattr(folder, "trusted.splitbrain.try")
         yield folder
     except PermissionError:
         pytest.skip("needs root: only it may mark a control group")
     finally:
-        cgroups.move(pid, home)
+        cgroups.move_to_group(pid, home)
         folder.rmdir()
 
 
-def test_limits_that_an_earlier_version_marked_on_a_group_are_given_back(service):
+def test_legacy_group_limits_are_restored(service):
     with group(service, "memory") as folder:
         every = ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes", "memory.max")
         files = [folder / name for name in every if (folder / name).exists()]
@@ -82,8 +82,8 @@ def test_limits_that_an_earlier_version_marked_on_a_group_are_given_back(service
         assert os.listxattr(folder) == ["trusted.splitbrain.memory.soft_limit_in_bytes"]
 
 
-def test_limits_that_an_earlier_version_marked_for_a_process_are_given_back(service):
-    before, where = descriptors(service), where_of(identify(service))
+def test_legacy_process_limits_are_restored(service):
+    before, where = descriptors(service), process_key(identify_process(service))
     with group(service, "cpu") as folder:
         resource.prlimit(service, resource.RLIMIT_NOFILE, (7, resource.prlimit(service, resource.RLIMIT_NOFILE)[1]))
         os.setxattr(folder, f"trusted.splitbrain.deed.rlimit.{where}:fds", json.dumps([RUN, before]).encode())
@@ -96,17 +96,17 @@ def test_limits_that_an_earlier_version_marked_for_a_process_are_given_back(serv
         assert descriptors(service) == before and os.getpriority(os.PRIO_PROCESS, service) == 0
 
 
-def test_a_group_that_an_earlier_version_made_sends_its_processes_back_to_where_they_were(service):
+def test_legacy_group_is_removed_and_its_processes_moved_back(service):
     with group(service, "cpu") as home:
         ours = home.parent / f"splitbrain_{RUN}_n1"
         ours.mkdir()
         os.setxattr(ours, "trusted.splitbrain.home", str(home).encode())
-        cgroups.move(service, str(ours))
+        cgroups.move_to_group(service, str(ours))
         assert leftovers.heal(RUN, []) == ([f"the control group {ours}"], [])
-        assert cgroups.inside(str(home)) == {service} and not ours.exists()
+        assert cgroups.pids_in_group(str(home)) == {service} and not ours.exists()
 
 
-class Stubborn(Kind):
+class Stubborn(ValueKind):
     """A value that cannot be written for a while."""
 
     name = "stubborn"
@@ -124,7 +124,7 @@ class Stubborn(Kind):
         return min(wants)
 
 
-def test_a_restore_that_was_interrupted_and_then_fails_leaves_the_value_to_the_next_harness(tmp_path, monkeypatch):
+def test_interrupted_then_failed_restore_is_finished_by_the_next_harness(tmp_path, monkeypatch):
     kind = Stubborn()
     monkeypatch.setitem(KINDS, kind.name, kind)
     ours, theirs = Claims(), Claims()
@@ -140,7 +140,7 @@ def test_a_restore_that_was_interrupted_and_then_fails_leaves_the_value_to_the_n
     assert theirs.release_all() == (["stubborn of x"], []) and kind.value == 1
 
 
-def test_a_dead_run_of_a_newer_version_is_left_to_that_version(tmp_path):
+def test_claims_of_an_unknown_kind_are_left_for_the_newer_version(tmp_path):
     ours, newer = Claims(), Claims()
     ours.configure("ours", 60.0, str(tmp_path / "record"))
     newer.configure("newer", -60.0, str(tmp_path / "record"))

@@ -13,13 +13,13 @@ import pytest
 
 from splitbrain.nemeses.agent import effects, leftovers
 from splitbrain.nemeses.agent.limits import cgroups, group_values, rlimits
-from splitbrain.nemeses.agent.limits.cpu_turns import Throttle
-from splitbrain.nemeses.agent.processes.process import identify
-from splitbrain.nemeses.agent.undo.changes import UNDO
+from splitbrain.nemeses.agent.limits.duty_cycle import SignalThrottle
+from splitbrain.nemeses.agent.processes.process import identify_process
+from splitbrain.nemeses.agent.undo.changes import UNDO_FUNCTIONS
 from splitbrain.nemeses.agent.undo.kinds import KINDS
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import Lab, bare_agent, needs_lab, until
-from tests.nemeses.own_group import Own
+from tests.nemeses.own_group import OwnGroup
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -112,12 +112,12 @@ def groups_of(pid):
     return Path(f"/proc/{pid}/cgroup").read_text()
 
 
-def ours(lab):
-    trees = [tree for name in ("cpu", "memory") if (tree := cgroups.tree(name)) is not None]
+def leftover_groups(lab):
+    trees = [tree for name in ("cpu", "memory") if (tree := cgroups.find_hierarchy(name)) is not None]
     return [trace for tree in trees for trace in Path(tree.mount).rglob(f"splitbrain_{lab.run_id}_*")]
 
 
-def compared(victim, control, seconds=0.4):
+def cpu_shares(victim, control, seconds=0.4):
     """Return the CPU shares of the victim and of an unlimited control process. The control accounts for a busy machine."""
     for each in (victim, control):
         each.process.stdin.write(f"spin {seconds}\n")
@@ -125,29 +125,29 @@ def compared(victim, control, seconds=0.4):
 
 
 @needs_lab
-def test_a_slow_cpu_gets_its_share_and_no_more_then_all_again(lab, ask, victim):
+def test_cpu_limit_applies_and_is_lifted(lab, ask, victim):
     home, control = groups_of(victim.pid), Victim(lab, "n2")
     how = mechanism(ask, "limit:cpu")
     report = limit(ask, lab, cpu=10)
     assert report["seen_percent"] < 25
-    assert compared(victim, control)[0] < 0.2, how
+    assert cpu_shares(victim, control)[0] < 0.2, how
     limit(ask, lab, token="2", cpu=5)  # the strictest counts
-    slow, free = compared(victim, control)
+    slow, free = cpu_shares(victim, control)
     assert slow < 0.12 and free > 2 * slow
     evidence = ask("undo", token="2")
     assert evidence["in_place"] and evidence["exercised"], evidence
-    assert compared(victim, control)[0] < 0.2
+    assert cpu_shares(victim, control)[0] < 0.2
     evidence = ask("undo", token="1")
     assert evidence["in_place"] and evidence["exercised"], evidence
     assert groups_of(victim.pid) == home
-    restored, free = compared(victim, control)
+    restored, free = cpu_shares(victim, control)
     assert restored > 0.5 * free
-    assert ask("traces") == {"traces": []} and ours(lab) == []
+    assert ask("traces") == {"traces": []} and leftover_groups(lab) == []
     control.close()
 
 
 @needs_lab
-def test_a_memory_limit_ends_who_takes_more_and_nobody_else(lab, ask, victim):
+def test_memory_limit_affects_only_the_selected_node(lab, ask, victim):
     how = mechanism(ask, "limit:memory")
     other = Victim(lab, "n2")
     report = limit(ask, lab, memory=8 * MB)
@@ -161,15 +161,15 @@ def test_a_memory_limit_ends_who_takes_more_and_nobody_else(lab, ask, victim):
     assert fresh("take", 64 * MB) == 64 * MB
     for each in (other, fresh):
         each.close()
-    assert ask("traces") == {"traces": []} and ours(lab) == []
+    assert ask("traces") == {"traces": []} and leftover_groups(lab) == []
 
 
 @needs_lab
 @pytest.mark.parametrize("user", ["same", "another"])
-def test_nothing_can_be_opened_any_more_and_then_again(lab, ask, user):
+def test_descriptor_limit_blocks_opens_until_lifted(lab, ask, user):
     mechanism(ask, "limit:fds")
     victim = Victim(lab, user=() if user == "same" else ("setpriv", "--reuid", "65532", "--regid", "65532", "--clear-groups"))
-    soft = resource_of(victim.pid)
+    soft = open_files_limit(victim.pid)
     try:
         limit(ask, lab, fds=0)
         assert victim("open") == "EMFILE"
@@ -178,7 +178,7 @@ def test_nothing_can_be_opened_any_more_and_then_again(lab, ask, user):
         assert victim("open") == "EMFILE"
         evidence = ask("undo", token="1")
         assert evidence["exercised"] and evidence["in_place"] and evidence["nodes"]["n1"]["full"] >= 1, evidence
-        assert isinstance(victim("open"), int) and resource_of(victim.pid) == soft
+        assert isinstance(victim("open"), int) and open_files_limit(victim.pid) == soft
         limit(ask, lab, fds=2)
         assert [isinstance(victim("open"), int) for _ in range(3)] == [True, True, False]
         ask("undo", token="1")
@@ -187,12 +187,12 @@ def test_nothing_can_be_opened_any_more_and_then_again(lab, ask, user):
     assert ask("traces") == {"traces": []}
 
 
-def resource_of(pid):
+def open_files_limit(pid):
     return next(line for line in Path(f"/proc/{pid}/limits").read_text().splitlines() if line.startswith("Max open files"))
 
 
 @needs_lab
-def test_scheduling_noise_changes_by_itself_and_leaves_no_trace(lab, ask, victim):
+def test_scheduling_noise_keeps_changing_and_leaves_no_trace(lab, ask, victim):
     mechanism(ask, "limit:scheduling")
     assert victim("threads") == [[0, 0], [0, 0]]
     limit(ask, lab, scheduling={"seed": 3, "every_s": 0.05, "idle": 0.5})
@@ -208,7 +208,7 @@ def test_scheduling_noise_changes_by_itself_and_leaves_no_trace(lab, ask, victim
 
 
 @needs_lab
-def test_the_same_seed_draws_the_same_noise(lab, ask, victim):
+def test_same_seed_gives_same_priorities(lab, ask, victim):
     mechanism(ask, "limit:scheduling")
     samples = []
     for _ in range(2):
@@ -219,16 +219,16 @@ def test_the_same_seed_draws_the_same_noise(lab, ask, victim):
 
 
 @needs_lab
-def test_a_node_that_starts_inside_the_window_is_limited_as_well(lab, ask, victim):
+def test_process_started_during_the_fault_is_limited_too(lab, ask, victim):
     how = mechanism(ask, "limit:cpu")
     limit(ask, lab, cpu=10)
     limit(ask, lab, token="2", fds=0)
     late, control = Victim(lab), Victim(lab, "n2")
     ask("renew", nodes={"n1": lab.places()["n1"]})
-    assert compared(late, control)[0] < 0.2, how
+    assert cpu_shares(late, control)[0] < 0.2, how
     assert late("open") == "EMFILE"
     assert ask("undo", token="1")["in_place"] and ask("undo", token="2")["in_place"]
-    restored, free = compared(late, control)
+    restored, free = cpu_shares(late, control)
     assert isinstance(late("open"), int) and restored > 0.5 * free
     late.close()
     control.close()
@@ -246,14 +246,14 @@ def test_a_killed_agent_leaves_no_limit(lab, victim):
         agent = next(int(pid) for pid in Path(f"/proc/{ask.process.pid}/task/{ask.process.pid}/children").read_text().split())
         os.kill(agent, signal.SIGKILL)
         ask.process.wait(5)
-    assert groups_of(victim.pid) == home and ours(lab) == []
+    assert groups_of(victim.pid) == home and leftover_groups(lab) == []
     assert isinstance(victim("open"), int) and victim("threads") == [[0, 0], [0, 0]]
 
 
 @needs_lab
-def test_what_both_left_is_found_by_the_runs_name(lab, victim):
-    home, soft = groups_of(victim.pid), resource_of(victim.pid)
-    if cgroups.tree("cpu") is None:
+def test_heal_finds_limits_by_run_id_after_agent_and_watchdog_are_killed(lab, victim):
+    home, soft = groups_of(victim.pid), open_files_limit(victim.pid)
+    if cgroups.find_hierarchy("cpu") is None:
         pytest.skip("no control groups are mounted here")
     with bare_agent(lab.agent_argv()) as ask:
         ask("open", run=lab.run_id, links=False)
@@ -269,15 +269,15 @@ def test_what_both_left_is_found_by_the_runs_name(lab, victim):
     assert leftovers.heal("another", []) == ([], [])
     done, left = leftovers.heal(lab.run_id, [])
     assert any("control group" in each for each in done) and not left
-    assert resource_of(victim.pid) == soft and victim("threads") == [[0, 0], [0, 0]]
+    assert open_files_limit(victim.pid) == soft and victim("threads") == [[0, 0], [0, 0]]
     assert leftovers.heal(lab.run_id, []) == ([], [])
-    assert groups_of(victim.pid) == home and ours(lab) == []
+    assert groups_of(victim.pid) == home and leftover_groups(lab) == []
 
 
 @needs_lab
-def test_a_group_of_the_nodes_own_gets_back_what_stood_there(lab):
+def test_nodes_own_group_gets_its_original_quota_back(lab):
     """As in a container, the quota is restored by the agent or, if it and its watchdog are killed, by `heal`."""
-    own = Own(lab)
+    own = OwnGroup(lab)
     try:
         own.cpu = [50000, 100000]
         with bare_agent(lab.agent_argv()) as ask:
@@ -317,7 +317,7 @@ def share_of(pid, seconds):
     return (used() - before) / (time.monotonic() - start)
 
 
-def apart(folder):
+def private_ledger(folder):
     """Return a ledger with a private record of claims."""
     ledger = Ledger()
     ledger.apply_record({"note": "run", "details": ["r1", 8.0, str(folder / "record")]})
@@ -326,8 +326,8 @@ def apart(folder):
 
 @contextlib.contextmanager
 def throttled(share, folder):
-    throttle, pid = Throttle(apart(folder)), spinner()
-    process = identify(pid)
+    throttle, pid = SignalThrottle(private_ledger(folder)), spinner()
+    process = identify_process(pid)
     try:
         throttle.limit(process, share)
         yield throttle, process
@@ -341,14 +341,14 @@ def state(pid):
     return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
 
 
-def test_without_groups_turns_of_stop_and_continue_make_a_cpu_slow(tmp_path):
+def test_signal_throttle_slows_a_process(tmp_path):
     with throttled(0.1, tmp_path) as (throttle, process):
         assert share_of(process.pid, 0.8) < 0.25 and throttle.is_running
         throttle.release(process)
         assert {state(process.pid) for _ in range(60) if not time.sleep(0.005)} == {"R"}
 
 
-def test_turns_keep_their_hands_off_what_is_paused(tmp_path):
+def test_signal_throttle_does_not_continue_a_paused_process(tmp_path):
     with throttled(0.5, tmp_path) as (throttle, process):
         throttle.exempt(process, True)
         os.kill(process.pid, signal.SIGSTOP)
@@ -359,11 +359,11 @@ def test_turns_keep_their_hands_off_what_is_paused(tmp_path):
         assert {"T", "R"} <= {state(process.pid) for _ in range(60) if not time.sleep(0.005)}
 
 
-def test_turns_end_with_their_owner(tmp_path):
+def test_signal_throttle_ends_when_its_owner_dies(tmp_path):
     pid = spinner()
     owner = os.fork()
     if owner == 0:
-        Throttle(apart(tmp_path)).limit(identify(pid), 0.05)
+        SignalThrottle(private_ledger(tmp_path)).limit(identify_process(pid), 0.05)
         time.sleep(60)
     try:
         until(lambda: state(pid) == "T", 2)
@@ -375,13 +375,13 @@ def test_turns_end_with_their_owner(tmp_path):
         os.waitpid(pid, 0)
 
 
-def test_every_kind_of_deed_that_limits_note_can_be_undone():
+def test_every_kind_of_limit_has_an_undo():
     kinds = effects.Effects(Ledger()).limits.kinds
     assert set(kinds) == {"cpu", "memory", "fds", "scheduling"}
-    assert {"cgroup", "throttle"} <= set(UNDO) and {"cpu", "memory", "disk", "fds", "address-space", "priority"} <= set(KINDS)
+    assert {"cgroup", "throttle"} <= set(UNDO_FUNCTIONS) and {"cpu", "memory", "disk", "fds", "address-space", "priority"} <= set(KINDS)
 
 
-def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(tmp_path, monkeypatch):
+def test_cgroup_v2_quota_is_written_and_group_placed_under_a_delegating_parent(tmp_path, monkeypatch):
     """Simulate cgroup v2 with plain files, and check what is written and restored, and where a group would be created."""
     root = tmp_path / "cgroup"
     (root / "system.slice" / "db.service").mkdir(parents=True)
@@ -392,14 +392,14 @@ def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(
     (service / "cgroup.procs").write_text(f"{os.getpid()}\n")
     (service / "cpu.max").write_text("max 100000\n")
     monkeypatch.setattr(cgroups, "group_of", lambda *_: str(service))
-    tree = cgroups.Tree(str(root), 2)
-    monkeypatch.setattr(group_values, "tree", lambda _: tree)
+    tree = cgroups.Hierarchy(str(root), 2)
+    monkeypatch.setattr(group_values, "find_hierarchy", lambda _: tree)
     monkeypatch.setattr(group_values, "write", lambda path, value: Path(path).write_text(f"{value}\n"))
-    ledger = apart(tmp_path)
-    groups = cgroups.Groups(ledger, "cpu", tree)
-    own = identify(os.getpid())
+    ledger = private_ledger(tmp_path)
+    groups = cgroups.NodeGroups(ledger, "cpu", tree)
+    own = identify_process(os.getpid())
     assert groups.enter("n1", [own]) == str(service)
-    where = group_values.where_of_group(str(service), tree, "cpu")
+    where = group_values.group_key(str(service), tree, "cpu")
     ledger.claims.acquire("cpu", {where: 0.05})
     assert (service / "cpu.max").read_text() == "1000 20000\n"
     ledger.claims.release("cpu", [where])
@@ -409,16 +409,16 @@ def test_version_2_writes_one_file_and_groups_where_the_controller_is_passed_on(
     assert groups._create("n1", os.getpid()) == str(root / "system.slice" / "splitbrain_r1_n1")
 
 
-def test_a_process_that_has_just_ended_is_no_limit_that_was_not_put_back(monkeypatch):
+def test_limiting_an_exited_process_raises_process_lookup_error(monkeypatch):
     """Another user's process that exits on EMFILE must not make the heal fail."""
 
     def refuse(*_):
         raise PermissionError(1, "not yours")
 
     process = subprocess.Popen(["true"])
-    while identify(process.pid) is not None:  # ended, and not yet waited for
+    while identify_process(process.pid) is not None:  # ended, and not yet waited for
         time.sleep(0.005)
     monkeypatch.setattr(rlimits.resource, "prlimit", refuse)
     with pytest.raises(ProcessLookupError):
-        rlimits.change(process.pid, "fds", 3)
+        rlimits.set_soft_limit(process.pid, "fds", 3)
     process.wait()

@@ -9,11 +9,11 @@ import docker
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.nemeses.agent.limits import cgroups
-from testkit.harness.docker_clusters import images, make, until, why_not  # noqa: F401  (images: a fixture)
-from testkit.harness.docker_target import Echo, ask
+from testkit.harness.docker_clusters import images, make_cluster, until, docker_unavailable_reason  # noqa: F401  (images: a fixture)
+from testkit.harness.docker_target import Echo, query_node
 
 MB = 1 << 20
 NAMES = ("sbt-limits-a", "sbt-limits-b")
@@ -31,7 +31,7 @@ pytestmark = [
     pytest.mark.timing,
     pytest.mark.docker,
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker"),
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
 ]
 
 
@@ -47,7 +47,7 @@ async def cluster(tmp_path_factory, images):  # noqa: F811
         for name, how in zip(NAMES, (hard, own), strict=True):
             command = ["sh", "-c", f"echo '{CONFIG}' > /tmp/node.json; exec python3 -I -u /splitbrain/files/node.py /tmp/node.json"]
             made.append(client.containers.run(tag, command, name=name, detach=True, working_dir="/tmp", ports={}, **how))
-        cluster = make(tmp_path_factory.mktemp("limits"), "limd", attach=Attach(containers=NAMES))
+        cluster = make_cluster(tmp_path_factory.mktemp("limits"), "limd", attach=Attach(containers=NAMES))
         await cluster.up()
         cluster.containers = {node.name: client.containers.get(node.label) for node in cluster.nodes}
         try:
@@ -71,36 +71,36 @@ def pid_of(cluster, node):
 
 
 def group_file(cluster, node, controller, file):
-    tree = cgroups.tree(controller)
+    tree = cgroups.find_hierarchy(controller)
     return cgroups.read(f"{cgroups.group_of(pid_of(cluster, node), controller, tree)}/{file}")
 
 
-def lines(cluster, node):
+def limits_text(cluster, node):
     return Path(f"/proc/{pid_of(cluster, node)}/limits").read_text()
 
 
-def version_1(controller):
-    tree = cgroups.tree(controller)
+def is_cgroup_v1(controller):
+    tree = cgroups.find_hierarchy(controller)
     return tree is not None and tree.version == 1
 
 
-async def test_cpu_by_the_containers_own_group_and_back_to_what_it_had(cluster):
+async def test_cpu_limit_uses_and_restores_the_containers_group(cluster):
     plane = cluster.plane
     found = await plane.limit("1", ["n1", "n2"], cpu=10)
     assert found["in_place"] and found["mechanism"].startswith("cgroup"), found
     assert float((await run(cluster, "n1", SPIN))[1]) < 0.25
     evidence = await plane.undo("1")
     assert evidence["in_place"] and evidence["exercised"], evidence
-    if version_1("cpu"):
+    if is_cgroup_v1("cpu"):
         assert group_file(cluster, "n1", "cpu", "cpu.cfs_quota_us") == "-1"
         assert [group_file(cluster, "n2", "cpu", f"cpu.cfs_{name}_us") for name in ("quota", "period")] == ["40000", "50000"]
     shares = await asyncio.gather(*(run(cluster, node, SPIN) for node in ("n1", "n2")))
     assert float(shares[0][1]) > float(shares[1][1]) / 2  # of what a busy machine has left
 
 
-async def test_memory_ends_who_takes_more_and_then_nobody(cluster):
+async def test_memory_limit_kills_until_lifted(cluster):
     plane = cluster.plane
-    before = group_file(cluster, "n2", "memory", "memory.limit_in_bytes") if version_1("memory") else None
+    before = group_file(cluster, "n2", "memory", "memory.limit_in_bytes") if is_cgroup_v1("memory") else None
     assert (await plane.limit("1", ["n1", "n2"], memory=16 * MB))["in_place"]
     assert (await run(cluster, "n1", TAKE))[0] == 137
     evidence = await plane.undo("1")
@@ -113,23 +113,23 @@ async def test_memory_ends_who_takes_more_and_then_nobody(cluster):
 async def serves(cluster):
     """Return True if four clients at once get answers. A single one might just reuse a closed descriptor."""
     try:
-        return all(await asyncio.wait_for(asyncio.gather(*(ask(cluster, cluster.nodes[0]) for _ in range(4))), 1))
+        return all(await asyncio.wait_for(asyncio.gather(*(query_node(cluster, cluster.nodes[0]) for _ in range(4))), 1))
     except (TimeoutError, OSError):
         return False
 
 
-async def test_descriptors_of_another_users_process(cluster):
-    plane, before = cluster.plane, lines(cluster, "n1")
+async def test_descriptor_limit_applies_to_another_users_process(cluster):
+    plane, before = cluster.plane, limits_text(cluster, "n1")
     await until(lambda: serves(cluster), 5)
     assert (await plane.limit("1", ["n1"], fds=0))["in_place"]
     assert not await serves(cluster)
     evidence = await plane.undo("1")
     assert evidence["in_place"] and evidence["exercised"], evidence
     await until(lambda: serves(cluster), 5)  # this service exits on EMFILE, and has been restarted
-    assert lines(cluster, "n1") == before
+    assert limits_text(cluster, "n1") == before
 
 
-async def test_noise_reaches_threads_of_containers_and_goes(cluster):
+async def test_scheduling_noise_reaches_containers_and_is_undone(cluster):
     plane, pid = cluster.plane, pid_of(cluster, "n1")
     assert (await plane.limit("1", ["n1"], scheduling={"seed": 1, "every_s": 0.1, "idle": 0.5}))["in_place"]
     seen = set()
@@ -141,11 +141,11 @@ async def test_noise_reaches_threads_of_containers_and_goes(cluster):
     assert (os.sched_getscheduler(pid), os.getpriority(os.PRIO_PROCESS, pid)) == (0, 0)
 
 
-async def test_a_killed_helper_leaves_limits_that_the_next_one_takes_away(cluster):
-    plane, pid, before = cluster.plane, pid_of(cluster, "n1"), lines(cluster, "n1")
+async def test_next_helper_removes_the_limits_of_a_killed_one(cluster):
+    plane, pid, before = cluster.plane, pid_of(cluster, "n1"), limits_text(cluster, "n1")
     for token, what in enumerate(({"cpu": 10}, {"memory": 64 * MB}, {"fds": 0}, {"scheduling": {"seed": 1}})):
         assert (await plane.limit(str(token), ["n1"], **what))["in_place"]
-    assert lines(cluster, "n1") != before
+    assert limits_text(cluster, "n1") != before
     client = docker.from_env()
     (helper,) = client.containers.list(filters={"label": [f"splitbrain.run={cluster.run_id}", "splitbrain.role=helper"]})
     helper.kill()  # agent and watchdog at once
@@ -153,15 +153,15 @@ async def test_a_killed_helper_leaves_limits_that_the_next_one_takes_away(cluste
 
     async def is_restored():
         priority = (os.sched_getscheduler(pid), os.getpriority(os.PRIO_PROCESS, pid))
-        quota = group_file(cluster, "n1", "cpu", "cpu.cfs_quota_us") if version_1("cpu") else "-1"
-        return lines(cluster, "n1") == before and priority == (0, 0) and quota == "-1"
+        quota = group_file(cluster, "n1", "cpu", "cpu.cfs_quota_us") if is_cgroup_v1("cpu") else "-1"
+        return limits_text(cluster, "n1") == before and priority == (0, 0) and quota == "-1"
 
     await until(is_restored, 8)
     assert not (await plane.undo("0"))["exercised"]
     assert (await plane.heal())["healed"]
 
 
-async def test_stop_by_the_containers_own_signal(cluster):
+async def test_container_that_ignores_its_stop_signal_is_killed(cluster):
     start = time.monotonic()
     found = await cluster.plane.stop("1", ["n2"], 1.0)  # a container's first process has no default for SIGTERM: python ignores it there
     assert found["nodes"]["n2"]["was_up"] and not (await cluster.status("n2")).running

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.cluster import Place
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.core.protocols.cluster import NodeLocation
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
@@ -23,7 +23,7 @@ async def plane(lab):
     here, away = lab.place, {"n3"}
 
     async def place(node):
-        return Place([], "", []) if node in away else await here(node)
+        return NodeLocation([], "", []) if node in away else await here(node)
 
     lab.place, made.away = place, away
     yield made
@@ -34,7 +34,7 @@ async def plane(lab):
 BOTH = [("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n3", "n1")]
 
 
-async def test_a_cut_is_made_without_it_and_cuts_it_when_it_is_back(lab, plane):
+async def test_partition_reaches_a_down_node_when_it_is_back(lab, plane):
     evidence = await plane.cut("1", BOTH)
     assert evidence["in_place"] and "why" not in evidence, evidence
     waits = {(pair["src"], pair["dst"]): pair.get("waits") for pair in evidence["pairs"]}
@@ -48,12 +48,12 @@ async def test_a_cut_is_made_without_it_and_cuts_it_when_it_is_back(lab, plane):
     assert figures["in_place"] and figures["idle"] == [] and lab.hears("n1") == {"2", "2v6", "3", "3v6"}
 
 
-async def test_a_cut_of_nobody_but_it_is_not_in_place(plane):
+async def test_partition_of_only_a_down_node_is_not_verified(plane):
     evidence = await plane.cut("1", [("n1", "n3")])
     assert not evidence["in_place"] and evidence["why"] == "n3 is down: its links are affected when it is back"
 
 
-async def test_worse_links_too(lab, plane):
+async def test_degraded_link_reaches_a_down_node_when_it_is_back(lab, plane):
     evidence = await plane.shape("1", BOTH, delay_ms=40.0)
     assert evidence["in_place"], evidence
     assert [pair["dst"] for pair in evidence["pairs"] if pair.get("waits")] == ["n3", "n1"]

@@ -7,13 +7,13 @@ import sys
 
 import pytest
 
-from splitbrain.harness.cluster import Place
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.core.protocols.cluster import NodeLocation
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.nemeses.agent.links import dns
 from splitbrain.nemeses.agent.network import nft
 from testkit.nemeses.lab import NET, Harness, Lab, bare_agent, needs_lab, until
 
-SERVER = """
+SERVER_SCRIPT = """
 import socket, sys
 udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
 udp.bind((sys.argv[1], 53))
@@ -22,7 +22,7 @@ while True:
     data, sender = udp.recvfrom(999)
     udp.sendto(data[:2] + b"\\x84\\x00" + data[4:], sender)
 """
-ASKER = """
+QUERY_SCRIPT = """
 import os, socket, sys
 server = next(line.split()[1] for line in open("/etc/resolv.conf") if line.startswith("nameserver"))
 print("ready", flush=True)
@@ -41,11 +41,11 @@ def lab(tmp_path_factory):
     resolv = tmp_path_factory.mktemp("dns") / "resolv.conf"
     resolv.write_text(f"nameserver {NET}3\n")
     server = subprocess.Popen(
-        ["nsenter", "--net=" + made.netns("n3"), sys.executable, "-I", "-c", SERVER, NET + "3"], stdout=subprocess.PIPE, text=True
+        ["nsenter", "--net=" + made.netns("n3"), sys.executable, "-I", "-c", SERVER_SCRIPT, NET + "3"], stdout=subprocess.PIPE, text=True
     )
     assert server.stdout.readline() == "ready\n"
     inner = 'mount --bind "$1" /etc/resolv.conf && exec "$2" -I -u -c "$3"'
-    command = ["nsenter", "--net=" + made.netns("n1"), "unshare", "--mount", "sh", "-c", inner, "sh", str(resolv), sys.executable, ASKER]
+    command = ["nsenter", "--net=" + made.netns("n1"), "unshare", "--mount", "sh", "-c", inner, "sh", str(resolv), sys.executable, QUERY_SCRIPT]
     made.asker = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     assert made.asker.stdout.readline() == "ready\n"
     yield made
@@ -69,7 +69,7 @@ def asker_is_the_node(lab, monkeypatch):
 
     async def place(node):
         found = await ordinary(node)
-        return Place([lab.asker.pid], *found[1:]) if node == "n1" else found
+        return NodeLocation([lab.asker.pid], *found[1:]) if node == "n1" else found
 
     monkeypatch.setattr(lab, "place", place)
 
@@ -87,7 +87,7 @@ needs_nft = pytest.mark.skipif(not any(os.path.exists(f"{where}/nft") for where 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab, needs_nft]
 
 
-async def test_questions_get_no_answer_and_no_error_and_then_answers_again(lab, plane):
+async def test_queries_time_out_during_the_fault_and_succeed_afterwards(lab, plane):
     assert resolves(lab) == "answer"
     found = await plane.dns("1", ["n1"])
     assert found["in_place"] and found["nodes"]["n1"]["proof"] == "probe", found
@@ -103,7 +103,7 @@ async def test_questions_get_no_answer_and_no_error_and_then_answers_again(lab, 
 
 
 @pytest.mark.parametrize("victims", [("pid",), ("watchdog", "pid")], ids=["agent", "both"])
-def test_killed_agents_leave_names_that_resolve(lab, victims):
+def test_names_resolve_again_after_the_agent_is_killed(lab, victims):
     with bare_agent(lab.agent_argv()) as ask:
         opened = ask("open", run=lab.run_id, lease_s=1.0)
         assert ask("dns", token="1", nodes=lab.places())["in_place"]
@@ -119,7 +119,7 @@ def test_killed_agents_leave_names_that_resolve(lab, victims):
 
 
 @needs_lab
-def test_of_two_harnesses_the_first_that_ends_leaves_the_others_silence(lab):
+def test_dns_fault_lasts_until_both_harnesses_have_ended_it(lab):
     """Dropped answers count for both, and the first undo succeeds although names do not resolve yet."""
     ordinary = {**lab.places()["n1"], "pids": [lab.asker.pid]}
     two = [Harness(lab, f"{name}{os.getpid()}", links=True) for name in ("one", "two")]
@@ -151,7 +151,7 @@ table inet splitbrain_try_2613 {
         ("", "the program nft is not there", "install nftables"),
     ],
 )
-def test_without_inet_tables_the_reason_is_one_sentence_and_the_way_out_fits(monkeypatch, tmp_path, program, why, mend):
+def test_missing_inet_tables_give_a_short_reason_and_a_hint(monkeypatch, tmp_path, program, why, mend):
     stand_in = tmp_path / "nft"
     stand_in.write_text(program)
     stand_in.chmod(0o755)

@@ -12,19 +12,19 @@ import pytest
 import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from testkit.harness.docker_clusters import left_of, make, until, why_not
+from testkit.harness.docker_clusters import leftovers_of, make_cluster, until, docker_unavailable_reason
 from testkit.harness.docker_target import PORT, Echo
 from testkit.nemeses.link_scripts import RESOLVE, TALK
-from testkit.nemeses.link_talk import Far, ask
+from testkit.nemeses.link_talk import EchoServer, measure_link
 
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
     pytest.mark.docker,
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(bool(why_not()) or os.geteuid() != 0, reason=why_not() or "needs root: it enters the containers' namespaces"),
+    pytest.mark.skipif(bool(docker_unavailable_reason()) or os.geteuid() != 0, reason=docker_unavailable_reason() or "needs root: it enters the containers' namespaces"),
 ]
 
 
@@ -38,7 +38,7 @@ def client():
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster(tmp_path_factory):
     DockerCluster.prepare(Echo({}), False, print)
-    made = make(tmp_path_factory.mktemp("made"), f"l{os.getpid()}")
+    made = make_cluster(tmp_path_factory.mktemp("made"), f"l{os.getpid()}")
     try:
         await made.up()
         await made.start(["n1", "n2", "n3"])
@@ -53,7 +53,7 @@ async def enter(cluster, name):
 
 
 def udp(near, address, number, quiet_s=0.3):
-    return asyncio.to_thread(ask, near, address, "udp", number, quiet_s)
+    return asyncio.to_thread(measure_link, near, address, "udp", number, quiet_s)
 
 
 def tables():
@@ -67,11 +67,11 @@ def tables():
 PAIRS = [("n1", "n2"), ("n2", "n1")]
 
 
-async def test_delay_loss_and_rate_between_containers_and_after(cluster):
+async def test_delay_loss_and_rate_apply_between_containers_until_undone(cluster):
     near, far = await enter(cluster, "n1"), await enter(cluster, "n2")
     address = cluster.address(cluster.nodes[1])
     plane = cluster.plane
-    with Far(far, address):
+    with EchoServer(far, address):
         assert (await udp(near, address, 20))["least_ms"] < 5
         assert (await plane.shape("1", PAIRS, delay_ms=60))["in_place"]
         assert (await plane.shape("2", PAIRS[:1], loss=0.3))["in_place"]
@@ -81,7 +81,7 @@ async def test_delay_loss_and_rate_between_containers_and_after(cluster):
             evidence = await plane.undo(token)
             assert evidence["exercised"] and evidence["in_place"], evidence
         assert (await plane.shape("3", PAIRS[:1], rate_kbit=4000))["in_place"]
-        got = await asyncio.to_thread(ask, near, address, "bulk", 500_000)
+        got = await asyncio.to_thread(measure_link, near, address, "bulk", 500_000)
         assert 2800 < got["kbit"] < 4300, got
         assert (await plane.undo("3"))["in_place"]
         seen = await udp(near, address, 50)
@@ -89,12 +89,12 @@ async def test_delay_loss_and_rate_between_containers_and_after(cluster):
     assert await plane.traces() == []
 
 
-async def test_a_restarted_container_is_still_behind_its_bad_link(cluster, client):
+async def test_restarted_container_keeps_its_degraded_link(cluster, client):
     plane, address = cluster.plane, cluster.address(cluster.nodes[1])
     assert (await plane.shape("1", PAIRS, delay_ms=60))["in_place"]
     await asyncio.to_thread(client.containers.get(f"sb-{cluster.run_id}-n2").restart, timeout=0)  # by somebody else, not by the plane
     await asyncio.sleep(1.0)  # the agent hears of it by the stream of events
-    with Far(await enter(cluster, "n2"), address):
+    with EchoServer(await enter(cluster, "n2"), address):
         seen = await udp(await enter(cluster, "n1"), address, 10)
         assert 120 <= seen["least_ms"] < 150 and seen["came"] == 10, seen
     assert (await plane.undo("1"))["in_place"]
@@ -112,7 +112,7 @@ async def test_a_connection_between_containers_is_reset(cluster):
     await talker.wait()
 
 
-async def test_dockers_own_resolver_falls_silent_and_answers_again(cluster):
+async def test_dockers_resolver_is_blocked_until_undone(cluster):
     async def resolves():
         done = await cluster.exec("n1", ["python3", "-c", RESOLVE])
         return done.stdout.strip()
@@ -128,7 +128,7 @@ async def test_dockers_own_resolver_falls_silent_and_answers_again(cluster):
 
 async def test_flapping_between_containers(cluster):
     address = cluster.address(cluster.nodes[1])
-    with Far(await enter(cluster, "n2"), address):
+    with EchoServer(await enter(cluster, "n2"), address):
         assert (await cluster.plane.flap("1", PAIRS, down_s=0.3, up_s=0.3))["in_place"]
         seen = await udp(await enter(cluster, "n1"), address, 800, 0.4)  # some two seconds
         assert 0.2 < seen["came"] / 800 < 0.8, seen
@@ -147,7 +147,7 @@ async def test_an_attached_container_is_cut_and_delayed_at_its_new_address_too(c
     try:
         for each in made:
             each.start()
-        attached = make(tmp_path, f"m{os.getpid()}", attach=Attach(containers=tuple(each.name for each in made)))
+        attached = make_cluster(tmp_path, f"m{os.getpid()}", attach=Attach(containers=tuple(each.name for each in made)))
         await attached.up()
         plane = attached.plane
         assert (await plane.cut("1", [("n1", "n2")]))["in_place"]
@@ -159,10 +159,10 @@ async def test_an_attached_container_is_cut_and_delayed_at_its_new_address_too(c
         await until(lambda: attached.address(attached.nodes[1]) == "198.19.251.77", 5)
         await asyncio.sleep(0.5)
         first = attached.address(attached.nodes[0])
-        with Far(await enter(attached, "n2"), "198.19.251.77"):
+        with EchoServer(await enter(attached, "n2"), "198.19.251.77"):
             assert (await udp(await enter(attached, "n1"), "198.19.251.77", 20))["came"] == 0
         assert (await plane.undo("1"))["in_place"]
-        with Far(await enter(attached, "n1"), first):
+        with EchoServer(await enter(attached, "n1"), first):
             assert 50 <= (await udp(await enter(attached, "n2"), first, 10))["least_ms"] < 80
         assert (await plane.undo("2"))["in_place"]
     finally:
@@ -171,15 +171,15 @@ async def test_an_attached_container_is_cut_and_delayed_at_its_new_address_too(c
         for each in made:
             each.remove(force=True, v=True)
         network.remove()
-    assert left_of(client, f"m{os.getpid()}") == []
+    assert leftovers_of(client, f"m{os.getpid()}") == []
 
 
-async def test_a_killed_helper_container_leaves_no_bad_link(cluster, client):
+async def test_killed_helper_container_leaves_no_degraded_link(cluster, client):
     address = cluster.address(cluster.nodes[1])
     assert (await cluster.plane.shape("1", PAIRS, delay_ms=60))["in_place"]
     helper = next(each for each in client.containers.list() if each.name.startswith(f"sb-{cluster.run_id}-helper"))
     await asyncio.to_thread(helper.kill)
-    with Far(await enter(cluster, "n2"), address):
+    with EchoServer(await enter(cluster, "n2"), address):
         near = await enter(cluster, "n1")
 
         async def is_healthy():

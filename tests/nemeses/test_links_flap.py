@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from testkit.nemeses.lab import NET, Lab, bare_agent, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]
@@ -27,7 +27,7 @@ async def plane(lab):
     await made.close()
 
 
-def changes(lab, seconds):
+def watch_heartbeats(lab, seconds):
     """Watch n1's heartbeats at n2. Return (how often they stopped or resumed, the share of time in which they arrived)."""
     end, heard, before, states = time.monotonic() + seconds, lab.ask("n2")["heard"].get("1", 0), None, []
     while time.monotonic() < end:
@@ -39,23 +39,23 @@ def changes(lab, seconds):
     return sum(a != b for a, b in zip(before, states[1:], strict=True)), sum(states) / len(states)
 
 
-async def test_a_link_goes_down_and_up_with_its_period_and_stays_up_after(lab, plane):
-    assert changes(lab, 0.5) == (0, 1.0)
+async def test_link_flaps_with_its_period_and_stays_up_afterwards(lab, plane):
+    assert watch_heartbeats(lab, 0.5) == (0, 1.0)
     found = await plane.flap("1", [("n1", "n2"), ("n2", "n1")], down_s=0.3, up_s=0.3)
     assert found["in_place"] and "on and off" in found["mechanism"], found
-    number, share = changes(lab, 3.0)
+    number, share = watch_heartbeats(lab, 3.0)
     assert 7 <= number <= 11 and 0.3 < share < 0.7, (number, share)
     evidence = await plane.undo("1")
     assert evidence["exercised"] and evidence["in_place"] and 4 <= evidence["flaps"] <= 7, evidence
     assert evidence["late_ms_max"] < 100 and "why" not in evidence, evidence
     assert 0.3 * evidence["lasted_s"] < evidence["down_s"] < 0.7 * evidence["lasted_s"], evidence
-    assert changes(lab, 0.5) == (0, 1.0)
+    assert watch_heartbeats(lab, 0.5) == (0, 1.0)
 
 
 async def test_another_cut_of_the_same_pair_stays_while_one_flaps(lab, plane):
     assert (await plane.cut("1", [("n1", "n2")]))["in_place"]
     assert (await plane.flap("2", [("n1", "n2")], down_s=0.1, up_s=0.1))["in_place"]
-    assert changes(lab, 0.6)[1] == 0.0
+    assert watch_heartbeats(lab, 0.6)[1] == 0.0
     assert (await plane.undo("2"))["in_place"]
     assert "1" not in lab.hears("n2")
     evidence = await plane.undo("1")
@@ -63,25 +63,25 @@ async def test_another_cut_of_the_same_pair_stays_while_one_flaps(lab, plane):
     assert "1" in lab.hears("n2")
 
 
-def shut(lab, rule):
+def set_firewall(lab, rule):
     """Install an unrelated firewall rule in n2, or remove it if `rule` is ""."""
     inside = ["nsenter", "--net=" + lab.netns("n2"), "nft", "-f", "-"]
     table = f"table inet theirs {{ chain i {{ type filter hook input priority 0; {rule} }}; }}" if rule else "delete table inet theirs"
     subprocess.run(inside, input=table, text=True, check=True)
 
 
-async def test_a_link_that_never_comes_up_did_not_flap(lab, plane):
+async def test_flap_is_not_exercised_if_the_link_never_comes_up(lab, plane):
     assert (await plane.flap("1", [("n1", "n2")], down_s=0.6, up_s=0.1))["in_place"]
-    shut(lab, "udp dport != 9000 drop;")
+    set_firewall(lab, "udp dport != 9000 drop;")
     try:
         await asyncio.sleep(1)
         evidence = await plane.undo("1")
     finally:
-        shut(lab, "")
+        set_firewall(lab, "")
     assert not evidence["exercised"] and "why" in evidence and "void" not in evidence, evidence
 
 
-async def test_a_period_that_no_agent_can_keep_is_refused(lab, plane):
+async def test_too_short_a_period_is_refused(lab, plane):
     found = await plane.flap("1", [("n1", "n2")], down_s=0.01, up_s=0.3)
     assert not found["in_place"] and "0.05 s" in found["why"]
 

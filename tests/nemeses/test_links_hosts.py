@@ -11,56 +11,56 @@ from copy import copy
 
 import pytest
 
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.planes.fleet_links import SHARED
-from splitbrain.nemeses.agent.quality.host_trains import SPARED, Came, judged
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
+from splitbrain.nemeses.agent.quality.host_bursts import BASELINE_FLAG, ReceivedProbe, check_burst
 from splitbrain.nemeses.agent.quality.quality import Quality
 from testkit.nemeses.lab import NET, bare_agent, needs_lab, until
-from testkit.nemeses.link_talk import Far, ask
-from tests.nemeses.host_lab import Bare, Hosts, Queues
+from testkit.nemeses.link_talk import EchoServer, measure_link
+from tests.nemeses.host_lab import HostsWithoutTools, Hosts, HostsWithFakeNetem
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 ONE, TWO = NET + "1", NET + "2"
-BOTH, THERE = [("n1", "n2"), ("n2", "n1")], [("n1", "n2")]
+BOTH, ONE_WAY = [("n1", "n2"), ("n2", "n1")], [("n1", "n2")]
 
 
-@pytest.fixture(scope="module", params=[Hosts, Bare], ids=["nft", "without-nft"])
+@pytest.fixture(scope="module", params=[Hosts, HostsWithoutTools], ids=["nft", "without-nft"])
 def any_lab(request):
-    yield from made(request.param())
+    yield from with_echo_servers(request.param())
 
 
 @pytest.fixture(scope="module")
 def lab():
-    yield from made(Hosts())
+    yield from with_echo_servers(Hosts())
 
 
 @pytest.fixture(scope="module")
 def queues():
-    yield from made(Queues())
+    yield from with_echo_servers(HostsWithFakeNetem())
 
 
-def made(lab):
+def with_echo_servers(lab):
     lab.enter = ["nsenter", "--net=" + lab.netns("n1")]
     far = ["nsenter", "--net=" + lab.netns("n2")]
-    with Far(far, TWO), Far(far, "fd77::2"), Far(["nsenter", "--net=" + lab.netns("n3")], NET + "3"):
+    with EchoServer(far, TWO), EchoServer(far, "fd77::2"), EchoServer(["nsenter", "--net=" + lab.netns("n3")], NET + "3"):
         yield lab
     lab.close()
 
 
 @pytest.fixture
 async def plane(lab):
-    async for each in opened(lab):
+    async for each in open_backend(lab):
         yield each
 
 
 @pytest.fixture
 async def any_plane(any_lab):
-    async for each in opened(any_lab):
+    async for each in open_backend(any_lab):
         yield each
 
 
-async def opened(lab):
+async def open_backend(lab):
     plane = AgentPlane(lab, lambda kind, fields: None, lambda line: None)
     await plane.open()
     yield plane
@@ -80,41 +80,41 @@ def leftovers(lab):
 
 
 def udp(lab, number=200, address=TWO, quiet_s=0.3):
-    return ask(lab.enter, address, "udp", number, quiet_s)
+    return measure_link(lab.enter, address, "udp", number, quiet_s)
 
 
-def healthy(lab):
+def assert_healthy(lab):
     seen = udp(lab, 30, quiet_s=0.1)
     assert seen["came"] == 30 and seen["least_ms"] < 5, seen
     assert not seen["copies"] and not seen["broken"] and not seen["overtaken"] and not seen["errors"], seen
     return True
 
 
-async def worse(plane, pairs, **quality):
+async def degrade(plane, pairs, **quality):
     found = await plane.shape("1", pairs, **quality)
     assert found["in_place"] and {pair["proof"] for pair in found["pairs"]} == {"probe"}, found
     assert {(pair["src"], pair["dst"]) for pair in found["pairs"]} == set(pairs)
     return found
 
 
-async def undone(lab, plane, counter):
+async def undo_and_check(lab, plane, counter):
     evidence = await plane.undo("1")
     assert evidence["in_place"] and evidence["exercised"], evidence
     assert all(pair["packets"][counter] > 0 for pair in evidence["pairs"]), evidence
-    assert healthy(lab) and leftovers(lab) == []
+    assert assert_healthy(lab) and leftovers(lab) == []
 
 
 @needs_lab
-async def test_a_delay_is_what_round_trips_take_and_others_have_none(any_lab, any_plane):
-    assert healthy(any_lab)
-    found = await worse(any_plane, BOTH, delay_ms=60, jitter_ms=5)
+async def test_delay_affects_round_trips_to_the_selected_peer_only(any_lab, any_plane):
+    assert assert_healthy(any_lab)
+    found = await degrade(any_plane, BOTH, delay_ms=60, jitter_ms=5)
     assert "where they leave" in found["mechanism"]
     for address in (TWO, "fd77::2"):  # peers use the first; packets may carry the other
         seen = udp(any_lab, 30, address)
         assert seen["least_ms"] >= 110 and seen["rtt_ms"] < 140 and seen["came"] == 30, seen
-    assert 110 <= ask(any_lab.enter, TWO, "tcp", 3)["rtt_ms"] < 140
+    assert 110 <= measure_link(any_lab.enter, TWO, "tcp", 3)["rtt_ms"] < 140
     assert udp(any_lab, 30, NET + "3")["least_ms"] < 5
-    await undone(any_lab, any_plane, "delayed")
+    await undo_and_check(any_lab, any_plane, "delayed")
 
 
 TALK = """
@@ -126,8 +126,8 @@ start = time.monotonic(); made.send(b"x"); made.recv(1); print((time.monotonic()
 
 
 @needs_lab
-async def test_filters_of_others_on_the_hosts_interface_stay(any_lab, any_plane):
-    await worse(any_plane, THERE, delay_ms=10)
+async def test_foreign_filters_on_the_interface_are_kept(any_lab, any_plane):
+    await degrade(any_plane, ONE_WAY, delay_ms=10)
     theirs = "tc qdisc add dev eth0 clsact 2>/dev/null; "  # there already where ours are filters too
     theirs += "tc filter add dev eth0 egress pref 7 protocol ip u32 match ip dst 203.0.113.9 action mirred egress redirect dev lo"
     assert on_n1(any_lab, "sh", "-c", theirs).returncode == 0
@@ -137,55 +137,55 @@ async def test_filters_of_others_on_the_hosts_interface_stay(any_lab, any_plane)
 
 
 @needs_lab
-async def test_the_controllers_connections_are_spared(any_lab, any_plane):
+async def test_harness_connections_are_not_degraded(any_lab, any_plane):
     await any_lab.fleet.call("keep", connections=[[ONE, "50022", TWO, "9100"]])  # n1 is n2's jump host, say
-    await worse(any_plane, BOTH, delay_ms=100)
+    await degrade(any_plane, BOTH, delay_ms=100)
     took = {port: float(on_n1(any_lab, "python3", "-c", TALK, TWO, port).stdout) for port in ("50022", "50023")}
     assert took["50022"] < 50 and took["50023"] >= 200, took
     assert (await any_plane.undo("1"))["exercised"]
 
 
 @needs_lab
-async def test_loss_and_duplicates_are_the_share_that_was_asked_for_and_the_sender_sees_no_error(lab, plane):
-    await worse(plane, THERE, loss=0.3)
+async def test_loss_and_duplication_match_the_requested_share(lab, plane):
+    await degrade(plane, ONE_WAY, loss=0.3)
     seen = udp(lab, 600)
     assert 0.22 < 1 - seen["came"] / 600 < 0.38 and seen["errors"] == 0, seen  # four standard deviations
-    await undone(lab, plane, "lost")
-    await worse(plane, THERE, duplicate=0.5)
+    await undo_and_check(lab, plane, "lost")
+    await degrade(plane, ONE_WAY, duplicate=0.5)
     seen = udp(lab, 200)
     assert 60 < seen["copies"] < 140 and seen["came"] == 200, seen
-    await undone(lab, plane, "duplicated")
+    await undo_and_check(lab, plane, "duplicated")
 
 
 @needs_lab
-async def test_some_overtake_others_and_bits_break(lab, plane):
-    await worse(plane, THERE, reorder=0.3, delay_ms=30)
+async def test_reordering_and_corruption_take_effect(lab, plane):
+    await degrade(plane, ONE_WAY, reorder=0.3, delay_ms=30)
     seen = udp(lab, 200)
     assert seen["overtaken"] > 20 and seen["came"] == 200 and seen["least_ms"] < 15 and seen["most_ms"] >= 30, seen
-    await undone(lab, plane, "reordered")
-    await worse(plane, THERE, corrupt=0.5)
+    await undo_and_check(lab, plane, "reordered")
+    await degrade(plane, ONE_WAY, corrupt=0.5)
     seen = udp(lab, 300)
     assert seen["broken"] > 60 and 100 < seen["came"] < 200, seen
-    await undone(lab, plane, "corrupted")
+    await undo_and_check(lab, plane, "corrupted")
 
 
 @needs_lab
-async def test_a_rate_is_what_bulk_data_gets_through(any_lab, any_plane):
-    assert ask(any_lab.enter, TWO, "bulk", 4_000_000)["kbit"] > 100_000
-    await worse(any_plane, THERE, rate_kbit=4000)
-    got = ask(any_lab.enter, TWO, "bulk", 1_000_000)["kbit"]
+async def test_rate_limit_bounds_bulk_throughput(any_lab, any_plane):
+    assert measure_link(any_lab.enter, TWO, "bulk", 4_000_000)["kbit"] > 100_000
+    await degrade(any_plane, ONE_WAY, rate_kbit=4000)
+    got = measure_link(any_lab.enter, TWO, "bulk", 1_000_000)["kbit"]
     assert 2800 < got < 4200, got
-    await undone(any_lab, any_plane, "limited")
+    await undo_and_check(any_lab, any_plane, "limited")
 
 
 @needs_lab
-async def test_tokens_and_cuts_on_one_pair_go_one_by_one(lab, plane):
-    await worse(plane, THERE, delay_ms=400)  # longer than a cut's probes are waited for
+async def test_overlapping_faults_on_one_pair_end_separately(lab, plane):
+    await degrade(plane, ONE_WAY, delay_ms=400)  # longer than a cut's probes are waited for
     assert (await plane.shape("2", BOTH, loss=0.3))["in_place"]
     cut = await plane.cut("3", BOTH)
     assert cut["in_place"] and {pair["proof"] for pair in cut["pairs"]} == {"probe"}, cut
     assert udp(lab, 20)["came"] == 0
-    beneath = await plane.shape("4", THERE, duplicate=0.5)  # nothing can be measured there
+    beneath = await plane.shape("4", ONE_WAY, duplicate=0.5)  # nothing can be measured there
     assert beneath["in_place"] and beneath["pairs"][0]["proof"] == "rule", beneath
     assert (await plane.undo("4"))["in_place"]
     evidence = await plane.undo("3")
@@ -194,75 +194,75 @@ async def test_tokens_and_cuts_on_one_pair_go_one_by_one(lab, plane):
     assert evidence["in_place"] and evidence["exercised"], evidence
     seen = udp(lab, 50, quiet_s=0.6)
     assert 400 <= seen["least_ms"] < 430 and seen["came"] == 50, seen
-    await undone(lab, plane, "delayed")
+    await undo_and_check(lab, plane, "delayed")
 
 
 @needs_lab
-async def test_two_runs_do_not_worsen_links_of_one_host_at_once(lab, plane):
+async def test_second_run_cannot_degrade_links_of_the_same_host(lab, plane):
     other = copy(lab)
     other.run_id += "b"
-    async for second in opened(other):
-        await worse(plane, THERE, delay_ms=50)
-        refused = await second.shape("1", THERE, loss=0.5)
+    async for second in open_backend(other):
+        await degrade(plane, ONE_WAY, delay_ms=50)
+        refused = await second.shape("1", ONE_WAY, loss=0.5)
         assert not refused["in_place"] and "another run degrades links of this host" in refused["why"], refused
         assert (await second.shape("2", [("n2", "n1")], delay_ms=50))["in_place"]
         assert 100 <= udp(lab, 30)["least_ms"] < 130
         assert (await second.heal())["healed"]
-        await undone(lab, plane, "delayed")
+        await undo_and_check(lab, plane, "delayed")
 
 
 @needs_lab
-async def test_a_way_without_ethernet_frames_is_refused_with_its_name(lab, plane):
+async def test_non_ethernet_route_is_refused_by_name(lab, plane):
     made = "ip tuntap add sbtun mode tun; ip link set sbtun up; ip route add 198.18.99.9 dev sbtun"
     if on_n1(lab, "sh", "-ec", made).returncode:
         pytest.skip("no tun interfaces here")
-    places = {node: {"pids": [1], "addresses": [[SHARED, address]]} for node, address in (("n1", ONE), ("n2", "198.18.99.9"))}
+    places = {node: {"pids": [1], "addresses": [[PEER_NETWORK, address]]} for node, address in (("n1", ONE), ("n2", "198.18.99.9"))}
     found = await lab.fleet.call("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 10.0}, nodes=places)
     assert not found["in_place"] and "leave by sbtun, whose frames are not Ethernet's" in found["why"], found
     on_n1(lab, "ip", "link", "del", "sbtun")
 
 
 @needs_lab
-async def test_where_the_kernel_has_netem_it_is_passed_on_the_way_out_by_this_pair_alone(queues):
-    async for plane in opened(queues):
-        found = await worse(plane, THERE, rate_kbit=4000)
+async def test_netem_affects_only_the_selected_pair(queues):
+    async for plane in open_backend(queues):
+        found = await degrade(plane, ONE_WAY, rate_kbit=4000)
         assert found["mechanism"] == "netem where they leave"
-        got = ask(queues.enter, TWO, "bulk", 1_000_000)["kbit"]
+        got = measure_link(queues.enter, TWO, "bulk", 1_000_000)["kbit"]
         assert 2800 < got < 4200, got
-        assert ask(queues.enter, NET + "3", "bulk", 4_000_000)["kbit"] > 100_000
+        assert measure_link(queues.enter, NET + "3", "bulk", 4_000_000)["kbit"] > 100_000
         assert (await plane.shape("2", [("n1", "n3")], rate_kbit=8000))["in_place"]
-        assert 5600 < ask(queues.enter, NET + "3", "bulk", 1_000_000)["kbit"] < 8400
+        assert 5600 < measure_link(queues.enter, NET + "3", "bulk", 1_000_000)["kbit"] < 8400
         assert (await plane.undo("2"))["exercised"]
-        await undone(queues, plane, "limited")
+        await undo_and_check(queues, plane, "limited")
 
 
 @needs_lab
-def test_netem_is_left_aside_by_itself_when_all_who_could_undo_it_are_killed(queues):
+def test_netem_is_bypassed_when_its_lease_expires(queues):
     with bare_agent(queues.argv("n1")) as agent:
         found = agent("open", run=queues.run_id, lease_s=1.0, links="receiver")
         assert agent("shape", token="1", pairs=[["n1", "n2"]], quality={"rate_kbit": 300}, nodes=queues.places())["in_place"]
         os.kill(found["watchdog"], signal.SIGSTOP)  # so that it does not heal after the agent
         for victim in (found["pid"], found["watchdog"]):
             os.kill(victim, signal.SIGKILL)
-    until(lambda: ask(queues.enter, TWO, "bulk", 100_000)["kbit"] > 50_000, 5)
+    until(lambda: measure_link(queues.enter, TWO, "bulk", 100_000)["kbit"] > 50_000, 5)
     done = on_n1(queues, *queues.argv("n1")[2:], "heal", queues.run_id)
     assert json.loads(done.stdout)["left"] == [], done
-    assert leftovers(queues) == [line for line in leftovers(queues) if "clsact" in line] and healthy(queues)
+    assert leftovers(queues) == [line for line in leftovers(queues) if "clsact" in line] and assert_healthy(queues)
 
 
-def wire_of(agent):
+def forwarder_pids(agent):
     """Return the pids of the agent's children, that is, of the forwarder."""
     return [int(pid) for pid in subprocess.run(["pgrep", "-P", str(agent)], capture_output=True, text=True).stdout.split()]
 
 
 @needs_lab
 @pytest.mark.parametrize("victim", ["pid", "watchdog", "wire", "both"])
-def test_whatever_is_killed_the_link_is_whole_again_and_nothing_is_left(any_lab, victim):
+def test_link_recovers_without_leftovers_whichever_process_is_killed(any_lab, victim):
     with bare_agent(any_lab.argv("n1")) as agent:
         found = agent("open", run=any_lab.run_id, lease_s=2.0, links="receiver")
         assert agent("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 100}, nodes=any_lab.places())["in_place"]
         assert udp(any_lab, 5, quiet_s=0.2)["least_ms"] >= 100
-        (forwarder,) = wire_of(found["pid"])
+        (forwarder,) = forwarder_pids(found["pid"])
         if victim == "both":
             os.kill(found["watchdog"], signal.SIGSTOP)  # so that it cannot heal after the agent
             os.kill(found["pid"], signal.SIGKILL)
@@ -275,28 +275,28 @@ def test_whatever_is_killed_the_link_is_whole_again_and_nothing_is_left(any_lab,
             evidence = agent("undo", token="1")
             assert not evidence["exercised"] and "is gone" in evidence["why"], evidence
         until(lambda: udp(any_lab, 5, quiet_s=0.1)["came"] == 5, 4)
-        assert healthy(any_lab)
+        assert assert_healthy(any_lab)
     until(lambda: leftovers(any_lab) == [], 3)
 
 
 @needs_lab
-def test_when_all_three_are_killed_a_lease_ends_what_has_one_and_heal_removes_the_rest(any_lab):
+def test_lease_and_heal_clean_up_after_all_three_processes_are_killed(any_lab):
     with bare_agent(any_lab.argv("n1")) as agent:
         found = agent("open", run=any_lab.run_id, lease_s=1.0, links="receiver")
         assert agent("shape", token="1", pairs=[["n1", "n2"]], quality={"delay_ms": 100}, nodes=any_lab.places())["in_place"]
-        (forwarder,) = wire_of(found["pid"])
+        (forwarder,) = forwarder_pids(found["pid"])
         for pid in (found["watchdog"], forwarder):
             os.kill(pid, signal.SIGSTOP)  # so that none heals after another
         for pid in (found["pid"], found["watchdog"], forwarder):
             os.kill(pid, signal.SIGKILL)
-    if not isinstance(any_lab, Bare):
+    if not isinstance(any_lab, HostsWithoutTools):
         until(lambda: udp(any_lab, 5, quiet_s=0.1)["came"] == 5, 4)
     assert leftovers(any_lab) != []
     heal = [*any_lab.argv("n1"), "heal", any_lab.run_id]
     done = json.loads(subprocess.run(heal, capture_output=True, check=True, text=True).stdout)
     assert done["left"] == [] and any("sbh-" in what for what in done["removed"]), done
     assert leftovers(any_lab) == [line for line in leftovers(any_lab) if "clsact" in line]  # a place for filters, empty
-    assert healthy(any_lab)
+    assert assert_healthy(any_lab)
     again = json.loads(subprocess.run(heal, capture_output=True, check=True, text=True).stdout)
     assert again == {"removed": [], "left": []}
 
@@ -304,19 +304,19 @@ def test_when_all_three_are_killed_a_lease_ends_what_has_one_and_heal_removes_th
 AHEAD = 1e6  # how far the receiver's clock is ahead of the sender's
 
 
-def came(*delays_ms, spared_ms=(0.3, 0.2), whole=True):
+def make_arrivals(*delays_ms, spared_ms=(0.3, 0.2), whole=True):
     """Return the arrivals of probes that were sent 1 ms apart and had these delays, together with baseline probes."""
-    spared = [Came(SPARED | i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, True) for i, each in enumerate(spared_ms)]
-    return spared + [Came(i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, whole) for i, each in enumerate(delays_ms)]
+    spared = [ReceivedProbe(BASELINE_FLAG | i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, True) for i, each in enumerate(spared_ms)]
+    return spared + [ReceivedProbe(i, i / 1e3, AHEAD + i / 1e3 + each / 1e3, whole) for i, each in enumerate(delays_ms)]
 
 
-def test_a_train_is_judged_by_what_travelled_with_it_unharmed_whatever_the_clocks_say():
+def test_burst_is_checked_against_baseline_probes_despite_clock_offset():
     late = Quality(delay_ms=50)
-    found = judged("a to b", late, 8, came(*[50.4] * 8), False)
+    found = check_burst("a to b", late, 8, make_arrivals(*[50.4] * 8), False)
     assert (found["why"], found["proof"], found["measured"]["delay_ms"]) == ("", "probe", 50.2)
-    assert "probes took 9.8 ms, a delay of 50 ms was asked for" in judged("a to b", late, 8, came(*[10] * 8), False)["why"]
-    assert judged("a to b", late, 8, came(*[50] * 8, spared_ms=()), False) == {"reached": False, "why": "", "proof": "rule"}
-    assert "showed no loss" in judged("a to b", Quality(loss=0.5), 20, came(*[0.3] * 20), False)["why"]
-    healed = judged("a to b", Quality(), 8, came(*[0.3] * 7), True)
+    assert "probes took 9.8 ms, a delay of 50 ms was asked for" in check_burst("a to b", late, 8, make_arrivals(*[10] * 8), False)["why"]
+    assert check_burst("a to b", late, 8, make_arrivals(*[50] * 8, spared_ms=()), False) == {"reached": False, "why": "", "proof": "rule"}
+    assert "showed no loss" in check_burst("a to b", Quality(loss=0.5), 20, make_arrivals(*[0.3] * 20), False)["why"]
+    healed = check_burst("a to b", Quality(), 8, make_arrivals(*[0.3] * 7), True)
     assert healed["why"] == "a to b: 1 of 8 probes are still missing"
-    assert "still take 49.8 ms" in judged("a to b", Quality(), 8, came(*[50] * 8), True)["why"]
+    assert "still take 49.8 ms" in check_burst("a to b", Quality(), 8, make_arrivals(*[50] * 8), True)["why"]

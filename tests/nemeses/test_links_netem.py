@@ -14,7 +14,7 @@ from splitbrain.nemeses.agent.quality.quality import Quality
 
 pytestmark = pytest.mark.cluster
 
-CLASSES = """
+CLASSES_SCRIPT = """
 import json, socket, sys
 sys.path.insert(0, sys.argv[1])
 from splitbrain.nemeses.agent.quality import netem
@@ -42,19 +42,19 @@ print(json.dumps({"counts": counts, "there": [*there, netem.is_on("lo", "run")],
 ADDRESSES = 'ip link set lo up && for a in 1 2; do ip -6 addr add fd77::$a/128 dev lo nodad; done && exec "$0" -I -c "$1" "$2"'
 
 
-def test_a_quality_in_words_of_tc():
+def test_quality_is_translated_to_netem_arguments():
     every = Quality(delay_ms=50, jitter_ms=10, loss=0.2, correlation=0.75, duplicate=0.1, corrupt=0.05, reorder=0.25, rate_kbit=1000)
     expected = "limit 10000 delay 50ms 10ms loss gemodel 5% 20% duplicate 10% corrupt 5% reorder 25% rate 1000kbit"
-    assert netem.words(every) == expected  # the chain spends 5 of 25 steps in the loss state: 20 %
-    assert netem.words(Quality(loss=1.0, correlation=0.75)) == "limit 10000 loss 100%"
-    assert netem.words(Quality(rate_kbit=64)) == "limit 10000 rate 64kbit"
+    assert netem.netem_arguments(every) == expected  # the chain spends 5 of 25 steps in the loss state: 20 %
+    assert netem.netem_arguments(Quality(loss=1.0, correlation=0.75)) == "limit 10000 loss 100%"
+    assert netem.netem_arguments(Quality(rate_kbit=64)) == "limit 10000 rate 64kbit"
 
 
 @pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("tc") or not shutil.which("ip"), reason="needs root, tc and ip")
-def test_each_pair_has_a_queue_of_its_own_and_nothing_else_passes_it():
+def test_each_pair_has_its_own_queue_and_other_traffic_bypasses_it():
     top = str(Path(netem.__file__).parents[2])
     done = subprocess.run(
-        ["unshare", "--net", "sh", "-c", ADDRESSES, sys.executable, CLASSES, top], capture_output=True, text=True, timeout=20
+        ["unshare", "--net", "sh", "-c", ADDRESSES, sys.executable, CLASSES_SCRIPT, top], capture_output=True, text=True, timeout=20
     )
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)

@@ -6,14 +6,14 @@ from random import Random
 import pytest
 
 from splitbrain.nemeses.agent.network import frames
-from splitbrain.nemeses.agent.quality.quality import QUEUE_S, Dice, Line, Quality, combined, quality_of
+from splitbrain.nemeses.agent.quality.quality import MAX_QUEUE_S, CorrelatedCoin, LinkModel, Quality, combine_qualities, parse_quality
 
 FRAME = bytes(14) + bytes(range(100))
 
 
 def deliveries(quality, count=2000, apart_s=0.001, seed=1):
     """Send frames through the model. Return it, and (number, delay, frame) for each delivery in order."""
-    line = Line(quality, Random(seed))
+    line = LinkModel(quality, Random(seed))
     found = []
     for number in range(count):
         sent = number * apart_s
@@ -71,38 +71,38 @@ def test_corruption_changes_one_bit_behind_the_addresses():
     assert line.counts["corrupted"] == 2000
 
 
-def test_a_rate_spaces_frames_by_their_length_and_drops_what_would_wait_too_long():
+def test_rate_limit_spaces_frames_and_drops_overflow():
     size = len(FRAME) + 4
     line, delivered = deliveries(Quality(rate_kbit=100), apart_s=0.0)
     gap = size * 8 / 100_000
     assert [round(late / gap) for _, late, _ in delivered] == list(range(1, len(delivered) + 1))
-    assert abs(delivered[-1][1] - QUEUE_S) <= 2 * gap
+    assert abs(delivered[-1][1] - MAX_QUEUE_S) <= 2 * gap
     assert line.counts["overflowed"] == 2000 - len(delivered)
 
 
-def test_several_tokens_on_one_link_add_up():
-    both = combined(
+def test_several_faults_on_one_link_combine():
+    both = combine_qualities(
         [Quality(delay_ms=50, jitter_ms=5, loss=0.5, rate_kbit=1000), Quality(delay_ms=20, loss=0.2, correlation=0.75), Quality()]
     )
     assert both == Quality(delay_ms=70, jitter_ms=5, loss=0.6, correlation=0.75, rate_kbit=1000)
-    assert combined([]) == Quality()
+    assert combine_qualities([]) == Quality()
 
 
 @pytest.mark.parametrize("given", [{"loss": 1.5}, {"delay_ms": -1}, {"correlation": -0.1}, {"rate_kbit": -5}])
-def test_a_quality_that_means_nothing_is_refused(given):
+def test_invalid_quality_is_refused(given):
     with pytest.raises(ValueError):
-        quality_of(given)
+        parse_quality(given)
 
 
-def test_dice_without_a_chance_never_say_yes_and_certain_ones_always():
-    assert not any(Dice(0.0, 0.75, Random(1))() for _ in range(100))
-    assert all(Dice(1.0, 0.75, Random(1))() for _ in range(100))
+def test_probabilities_0_and_1_are_deterministic():
+    assert not any(CorrelatedCoin(0.0, 0.75, Random(1))() for _ in range(100))
+    assert all(CorrelatedCoin(1.0, 0.75, Random(1))() for _ in range(100))
 
 
 # Frames. The oracle adds word by word, as RFC 1071 says.
 
 
-def folded(data):
+def reference_sum(data):
     total = 0
     for at in range(0, len(data), 2):
         total += int.from_bytes(data[at : at + 2].ljust(2, b"\0"), "big")
@@ -110,7 +110,7 @@ def folded(data):
     return total
 
 
-def is_right(frame):
+def is_valid_frame(frame):
     """Return True if both checksums and the length field of a frame are correct."""
     six = frame[12:14] == b"\x86\xdd"
     start = 54 if six else 34
@@ -119,12 +119,12 @@ def is_right(frame):
         pseudo = frame[22:54] + struct.pack(">II", len(frame) - start, frame[20])
     else:
         assert int.from_bytes(frame[16:18], "big") == len(frame) - 14
-        assert folded(frame[14:34]) == 0xFFFF
+        assert reference_sum(frame[14:34]) == 0xFFFF
         pseudo = frame[26:34] + struct.pack(">BBH", 0, frame[23], len(frame) - start)
-    return folded(pseudo + frame[start:]) == 0xFFFF
+    return reference_sum(pseudo + frame[start:]) == 0xFFFF
 
 
-def packet(six, protocol, payload, rng):
+def make_packet(six, protocol, payload, rng):
     """Build a frame as a veth delivers it: the transport checksum covers only the pseudo-header."""
     ends = rng.randbytes(32 if six else 8)
     if protocol == 6:
@@ -138,23 +138,23 @@ def packet(six, protocol, payload, rng):
     else:
         network = struct.pack(">BBHHHBBH", 0x45, 0, 20 + length, 0xFFFF, 0, 64, protocol, 0) + ends
         pseudo = ends + struct.pack(">BBH", 0, protocol, length)
-        network = network[:10] + (0xFFFF - folded(network)).to_bytes(2, "big") + network[12:]
+        network = network[:10] + (0xFFFF - reference_sum(network)).to_bytes(2, "big") + network[12:]
     at = 16 if protocol == 6 else 6
-    transport = transport[:at] + folded(pseudo).to_bytes(2, "big") + transport[at + 2 :]
+    transport = transport[:at] + reference_sum(pseudo).to_bytes(2, "big") + transport[at + 2 :]
     return rng.randbytes(12) + (b"\x86\xdd" if six else b"\x08\x00") + network + transport + payload, 14 + len(network), at
 
 
 @pytest.mark.parametrize("six", [False, True], ids=["v4", "v6"])
 @pytest.mark.parametrize("protocol", [6, 17], ids=["tcp", "udp"])
 @pytest.mark.parametrize("length", [0, 1, 7, 1000, 1448, 5000, 60_001])
-def test_frames_of_the_wire_have_right_checksums_and_carry_the_same_bytes(six, protocol, length):
+def test_wire_frames_have_valid_checksums_and_the_same_payload(six, protocol, length):
     rng = Random(length)
     payload = rng.randbytes(length)
-    frame, start, at = packet(six, protocol, payload, rng)
+    frame, start, at = make_packet(six, protocol, payload, rng)
     kind = {(6, False): frames.TCP4, (6, True): frames.TCP6}.get((protocol, six), frames.UDP) if length > 1448 else 0
     head = struct.pack("=BBHHHH", frames.NEEDS_CHECKSUM, kind, 0, 1448 if kind else 0, start, at)
-    parts = [part[frames.VNET :] for part in frames.on_the_wire(head + frame)]
-    assert all(is_right(part) for part in parts)
+    parts = [part[frames.VNET_HEADER_SIZE :] for part in frames.to_wire_frames(head + frame)]
+    assert all(is_valid_frame(part) for part in parts)
     carried = start + (20 if protocol == 6 else 8)
     assert b"".join(part[carried:] for part in parts) == payload
     assert len(parts) == max(1, -(-length // 1448)) if kind else len(parts) == 1
@@ -166,8 +166,8 @@ def test_frames_of_the_wire_have_right_checksums_and_carry_the_same_bytes(six, p
         assert [bool(part[start + 13] & 0x80) for part in parts] == [True] + [False] * (len(parts) - 1)  # CWR on the first alone
 
 
-def test_a_frame_that_needs_nothing_and_one_of_an_unknown_kind_stay_as_they_are():
+def test_plain_and_unknown_frames_are_unchanged():
     frame = Random(3).randbytes(60)
-    assert frames.on_the_wire(frames.BARE + frame) == [frames.BARE + frame]
+    assert frames.to_wire_frames(frames.EMPTY_HEADER + frame) == [frames.EMPTY_HEADER + frame]
     unknown_kind = struct.pack("=BBHHHH", 1, 3, 0, 1000, 34, 6) + frame
-    assert frames.on_the_wire(unknown_kind) == [unknown_kind]
+    assert frames.to_wire_frames(unknown_kind) == [unknown_kind]

@@ -9,26 +9,26 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.nemeses.agent.network.ports import Port
-from splitbrain.nemeses.agent.quality import netem_trial
+from splitbrain.nemeses.agent.quality import netem_preflight
 from splitbrain.nemeses.agent.quality.netem import Netem
-from splitbrain.nemeses.agent.quality.netem_first import NetemFirst
+from splitbrain.nemeses.agent.quality.netem_fallback import NetemWithFallback
 from splitbrain.nemeses.agent.quality.quality import Quality
-from splitbrain.nemeses.agent.quality.userspace import Degraded
+from splitbrain.nemeses.agent.quality.userspace import DegradedLink
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import NET, Lab, needs_lab
-from testkit.nemeses.link_talk import Far, ask
-from tests.nemeses.host_lab import Hosts, Queues, QueuesHere
+from testkit.nemeses.link_talk import EchoServer, measure_link
+from tests.nemeses.host_lab import Hosts, HostsWithFakeNetem, LabWithFakeNetem
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 PORT = Port("veth1", 4, b"")
 ONE, TWO = ("198.18.0.1", "198.18.0.9"), ("198.18.0.2", "198.18.0.9")
-SLOW, DOUBLE = Degraded(Quality(rate_kbit=100), PORT, PORT), Degraded(Quality(duplicate=0.5), PORT, PORT)
+SLOW, DOUBLE = DegradedLink(Quality(rate_kbit=100), PORT, PORT), DegradedLink(Quality(duplicate=0.5), PORT, PORT)
 
 
-class Kernel:
+class FakeNetem:
     """A fake netem that accepts a single pair, or several that do not duplicate."""
 
     mechanism = "netem"
@@ -48,16 +48,16 @@ class Kernel:
         pass
 
 
-class Second(Kernel):
+class FakeFallback(FakeNetem):
     mechanism = "userspace"
 
     def set_degraded(self, worse):
         self.now = dict(worse)
 
 
-def test_what_netem_refuses_goes_the_second_way_with_all_others_until_no_link_is_worsened():
-    netem, second = Kernel(), Second()
-    both = NetemFirst(netem, second, "")
+def test_fallback_keeps_all_links_until_none_is_degraded():
+    netem, second = FakeNetem(), FakeFallback()
+    both = NetemWithFallback(netem, second, "")
     both.set_degraded({ONE: SLOW})
     netem.seen = 7
     both.set_degraded({ONE: SLOW, TWO: DOUBLE})
@@ -71,33 +71,33 @@ def test_what_netem_refuses_goes_the_second_way_with_all_others_until_no_link_is
     assert (netem.now, second.now, both.mechanism) == ({TWO: DOUBLE}, {}, "netem") and both.counts() == {TWO: {"seen": 7}}
 
 
-def test_without_a_second_way_a_refusal_says_so_and_leaves_nothing():
-    netem = Kernel()
-    both = NetemFirst(netem, None, "packet sockets: Operation not permitted")
+def test_refusal_without_a_fallback_is_reported_and_leaves_nothing():
+    netem = FakeNetem()
+    both = NetemWithFallback(netem, None, "packet sockets: Operation not permitted")
     with pytest.raises(OSError, match=r"refuses these links together \(cannot mix\), and there is no other way: packet sockets"):
         both.set_degraded({ONE: SLOW, TWO: DOUBLE})
     assert netem.now == {}
 
 
-def test_where_both_ways_refuse_both_reasons_are_told():
-    netem, second = Kernel(), Second()
+def test_both_reasons_are_reported_if_both_mechanisms_refuse():
+    netem, second = FakeNetem(), FakeFallback()
     second.set_degraded = lambda worse: (_ for _ in ()).throw(OSError("no sockets")) if worse else None
     with pytest.raises(OSError, match="cannot mix; no sockets"):
-        NetemFirst(netem, second, "").set_degraded({ONE: SLOW, TWO: DOUBLE})
+        NetemWithFallback(netem, second, "").set_degraded({ONE: SLOW, TWO: DOUBLE})
 
 
 REAL = {"netem-here": Lab, "netem-of-hosts": Hosts}
-STAND_INS = {"ports-here": QueuesHere, "hosts-of-their-own": Queues}
+STAND_INS = {"ports-here": LabWithFakeNetem, "hosts-of-their-own": HostsWithFakeNetem}
 
 
 @pytest.fixture(params=[*STAND_INS, *REAL])
 async def lab(request):
-    if request.param in REAL and (why := netem_trial.why_not(Netem("try", Ledger()))):
+    if request.param in REAL and (why := netem_preflight.netem_unavailable_reason(Netem("try", Ledger()))):
         pytest.skip(why)
     made = {**STAND_INS, **REAL}[request.param]()
     made.enter = {name: ["nsenter", "--net=" + made.netns(name)] for name in ("n1", "n2", "n3", "home")}
     made.plane = AgentPlane(made, lambda kind, fields: None, lambda line: None)
-    with Far(made.enter["n2"], NET + "2"):
+    with EchoServer(made.enter["n2"], NET + "2"):
         await made.plane.open()
         yield made
         await made.plane.close()
@@ -112,7 +112,7 @@ def queues(lab):
 
 
 @needs_lab
-async def test_duplicates_beside_a_slow_link_are_made_and_the_slow_one_stays_slow(lab):
+async def test_duplication_works_beside_a_rate_limited_link(lab):
     there, other = [("n1", "n2")], [("n1", "n3") if isinstance(lab, Hosts) else ("n3", "n2")]
     slow = await lab.plane.shape("1", there, rate_kbit=4000)
     assert slow["in_place"] and slow["mechanism"].startswith("netem") and queues(lab), slow
@@ -120,11 +120,11 @@ async def test_duplicates_beside_a_slow_link_are_made_and_the_slow_one_stays_slo
     assert double["in_place"], double
     if type(lab) in STAND_INS.values() or double["mechanism"].startswith("userspace"):  # some kernels take them all
         assert double["mechanism"].startswith("userspace") and queues(lab) == []
-    assert 2800 < ask(lab.enter["n1"], NET + "2", "bulk", 500_000)["kbit"] < 4200
+    assert 2800 < measure_link(lab.enter["n1"], NET + "2", "bulk", 500_000)["kbit"] < 4200
     assert (await lab.plane.undo("2"))["in_place"]
     slow = await lab.plane.undo("1")
     assert slow["in_place"] and slow["exercised"], slow
-    assert ask(lab.enter["n1"], NET + "2", "bulk", 1_000_000)["kbit"] > 50_000
+    assert measure_link(lab.enter["n1"], NET + "2", "bulk", 1_000_000)["kbit"] > 50_000
 
 
 def test_a_ledger_forgets_a_port_that_refused(monkeypatch):
@@ -139,8 +139,8 @@ def test_a_ledger_forgets_a_port_that_refused(monkeypatch):
                 raise OSError("tc: Error: netem: cannot mix duplicating netems with other netems in tree.")
             there[:] = [] if " del " in line else [*there, line]
 
-    monkeypatch.setattr(netem, "_tc", tc)
-    monkeypatch.setattr(netem, "_show", lambda port: [{"handle": netem.root_of("run")}] if there else [])
+    monkeypatch.setattr(netem, "_run_tc", tc)
+    monkeypatch.setattr(netem, "_list_qdiscs", lambda port: [{"handle": netem.root_handle("run")}] if there else [])
     ledger = Ledger()
     made = netem.Netem("run", ledger)
     made.set_degraded({ONE: SLOW})

@@ -6,8 +6,8 @@ import time
 import pytest
 
 from splitbrain.harness.clusters.local.links import RelayLinks
-from splitbrain.harness.planes.relay_cuts import RelayCuts
-from splitbrain.harness.planes.relay_shapes import mechanisms
+from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
+from splitbrain.harness.clusters.backends.relay_degradation import mechanisms
 from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 
 pytestmark = pytest.mark.cluster
@@ -27,7 +27,7 @@ async def relayed():
     await asyncio.gather(*(nodes.start(i) for i in (1, 2, 3)))
     await links.open({f"n{i}": {"relay": f"{NET}{100 + i}", "listen": f"{NET}{i}", "ports": [PORT]} for i in (1, 2, 3)})
     try:
-        yield nodes, RelayCuts(links, up)
+        yield nodes, RelayPartitions(links, up)
     finally:
         await links.close()
         await nodes.close()
@@ -39,7 +39,7 @@ async def took_ms(nodes, i, j):
     return (time.monotonic() - start) * 1e3
 
 
-async def test_a_delayed_pair_is_late_by_itself_and_on_time_afterwards(relayed):
+async def test_delay_affects_only_its_pair_until_undone(relayed):
     nodes, cuts = relayed
     await took_ms(nodes, 1, 2)
     assert await took_ms(nodes, 1, 2) < 40
@@ -57,7 +57,7 @@ async def test_a_delayed_pair_is_late_by_itself_and_on_time_afterwards(relayed):
     assert cuts.traces() == []
 
 
-async def test_a_slow_pair_takes_as_long_as_its_rate_says_and_a_cut_goes_over_it(relayed):
+async def test_rate_limit_applies_and_a_partition_overrides_it(relayed):
     nodes, cuts = relayed
     found = await cuts.shape("1", [("n1", "n2")], {"rate_kbit": 400.0})
     assert found["in_place"] and found["pairs"][0]["measured"]["delay_ms"] >= 200, found  # 10,000 bytes at 50 bytes a ms
@@ -68,7 +68,7 @@ async def test_a_slow_pair_takes_as_long_as_its_rate_says_and_a_cut_goes_over_it
     assert (await cuts.undo("1"))["in_place"]
 
 
-async def test_reset_breaks_what_is_open_between_the_two_and_new_connections_are_fine(relayed):
+async def test_reset_breaks_only_the_connections_of_its_pair(relayed):
     nodes, cuts = relayed
     for i, j in ((1, 2), (2, 1), (1, 3)):
         await took_ms(nodes, i, j)
@@ -78,7 +78,7 @@ async def test_reset_breaks_what_is_open_between_the_two_and_new_connections_are
     assert (await cuts.shapes.reset([("n2", "n3")]))["exercised"] is False
 
 
-def test_what_a_stream_has_not_is_refused_with_the_reason():
+def test_packet_faults_are_refused_with_a_reason():
     found = mechanisms("relays")
     assert {effect for effect, each in found.items() if each.works} == {"shape:delay", "shape:rate", "reset"}
     assert "no packets" in found["shape:loss"].why and "timer" in found["flap"].why

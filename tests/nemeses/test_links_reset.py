@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from splitbrain.harness.planes.agent import AgentPlane
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.nemeses.agent.links import resets
 from testkit.nemeses.lab import NET, Lab, needs_lab
 from tests.nemeses.host_lab import Hosts
@@ -106,28 +106,28 @@ async def test_both_ends_see_a_reset_and_nobody_else_does(lab, plane, kind):
 
 
 @needs_lab
-async def test_behind_a_cut_a_reset_says_that_new_connections_fail(lab, plane):
+async def test_reset_behind_a_partition_reports_that_new_connections_fail(lab, plane):
     await plane.cut("1", [("n1", "n2")])
     found = await plane.reset("2", [("n1", "n2")])
     assert not found["in_place"] and "a new connection from n1 to n2 fails" in found["why"]
     await plane.undo("1")
 
 
-def test_what_the_kernel_prints_is_read_right():
-    assert resets._end("0100007F:1F90") == ("127.0.0.1", 8080)
-    assert resets._end("0000000000000000FFFF00000100007F:0016") == ("127.0.0.1", 22)
-    assert resets._end("B80D0120000000000000000001000000:0050") == ("2001:db8::1", 80)
+def test_proc_endpoints_are_parsed():
+    assert resets._parse_endpoint("0100007F:1F90") == ("127.0.0.1", 8080)
+    assert resets._parse_endpoint("0000000000000000FFFF00000100007F:0016") == ("127.0.0.1", 22)
+    assert resets._parse_endpoint("B80D0120000000000000000001000000:0050") == ("2001:db8::1", 80)
 
 
-def test_a_made_segment_is_read_as_it_was_made():
+def test_built_segment_parses_back():
     for own, peer in (("198.18.0.1", "198.18.0.2"), ("fd77::1", "fd77::2")):
-        end = resets.Connection(own, 4000, peer, 80)
-        made = resets.segment(end, (b"\1" * 6, b"\2" * 6), resets.RST, 0xFFFFFFFE, 7)
-        assert resets.read(made) == (end, resets.RST, 0xFFFFFFFE, 7)
+        end = resets.TcpConnection(own, 4000, peer, 80)
+        made = resets.build_segment(end, (b"\1" * 6, b"\2" * 6), resets.RST, 0xFFFFFFFE, 7)
+        assert resets.parse_segment(made) == (end, resets.RST, 0xFFFFFFFE, 7)
 
 
 @needs_lab
-async def test_over_a_slow_link_connections_are_reset_all_the_same(lab, plane):
+async def test_reset_works_over_a_slow_link(lab, plane):
     peers = Peers(lab, "idle")
     try:
         assert (await plane.shape("1", [("n1", "n2")], delay_ms=1200))["in_place"]  # no new connection within the second that it is given
@@ -146,7 +146,7 @@ def own_port(lab, peer):
 
 
 @needs_lab
-async def test_the_controllers_connection_between_two_hosts_is_none_to_reset(lab, plane):
+async def test_harness_connection_between_hosts_is_not_reset(lab, plane):
     if not isinstance(lab, Hosts):
         pytest.skip("elsewhere the controller has none between nodes")
     peers = Peers(lab, "idle")

@@ -48,7 +48,7 @@ def rules(lab, node):
     return done.stdout.splitlines()
 
 
-def test_heal_removes_what_a_killed_run_cut_but_not_what_a_live_one_cuts(lab, harness):
+def test_heal_removes_a_dead_runs_rules_but_not_a_live_runs(lab, harness):
     before = rules(lab, "n2")
     dead, live = harness("dead"), harness("live")
     cut(dead, "n1", "n2")
@@ -64,7 +64,7 @@ def test_heal_removes_what_a_killed_run_cut_but_not_what_a_live_one_cuts(lab, ha
     assert lab.hears("n2") == ALL - {"2", "2v6"} and rules(lab, "n2") == before
 
 
-def test_a_node_whose_namespace_is_gone_keeps_no_other_link_cut(lab, harness):
+def test_vanished_namespace_does_not_prevent_unblocking_other_links(lab, harness):
     run = harness("one")
     cut(run, "n1", "n2")
     cut(run, "n1", "n3", "2")
@@ -75,7 +75,7 @@ def test_a_node_whose_namespace_is_gone_keeps_no_other_link_cut(lab, harness):
     assert lab.hears("n2") == {"1", "1v6"}
 
 
-def test_a_cut_ends_where_the_kernel_has_no_ipv6(lab, monkeypatch):
+def test_partition_is_undone_on_a_kernel_without_ipv6(lab, monkeypatch):
     ask, before = Rules._request, rules(lab, "n2")
 
     def only_v4(self, kind, flags, family, *rest):

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.nemeses.agent.limits.cpu_turns import Throttle
+from splitbrain.nemeses.agent.limits.duty_cycle import SignalThrottle
 from splitbrain.nemeses.agent.processes.pauses import Pauses
-from splitbrain.nemeses.agent.processes.process import identify
+from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.nemeses.agent.undo.ledger import Ledger
-from splitbrain.nemeses.agent.undo.shared_record import shared_place
+from splitbrain.nemeses.agent.undo.shared_record import shared_folder
 from testkit.nemeses.lab import Harness, Lab, needs_lab, until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -33,7 +33,7 @@ def two(lab):
     yield made
     for each in made:
         each.close()
-    assert not os.path.exists(shared_place())
+    assert not os.path.exists(shared_folder())
 
 
 def state(pid):
@@ -46,7 +46,7 @@ def pause(harness, lab):
 
 
 @needs_lab
-def test_a_node_that_two_harnesses_pause_stands_until_both_have_ended(lab, two):
+def test_node_stays_paused_until_both_harnesses_have_ended(lab, two):
     pid = lab.services["n1"].pid
     for each in two:
         pause(each, lab)
@@ -59,7 +59,7 @@ def test_a_node_that_two_harnesses_pause_stands_until_both_have_ended(lab, two):
 
 
 @needs_lab
-def test_the_pause_of_a_harness_that_was_killed_ends_with_its_lease_and_no_other_does(lab, two):
+def test_killed_harnesses_pause_ends_with_its_lease(lab, two):
     pid = lab.services["n1"].pid
     for each in two:
         pause(each, lab)
@@ -77,7 +77,7 @@ def skew(harness, lab, **change):
     return found["nodes"]["n1"]
 
 
-def seen(lab):
+def observed_skew(lab):
     return round(lab.ask("n1")["skew"] / S, 1)
 
 
@@ -85,28 +85,28 @@ def seen(lab):
 @pytest.mark.parametrize("first_ends_first", [True, False])
 def test_clocks_that_two_harnesses_change_show_the_sum(lab, two, first_ends_first):
     skew(two[0], lab, offset_ns=5 * S)
-    assert f"run {two[0].run}" in skew(two[1], lab, offset_ns=-100 * S)["note"] and seen(lab) == -95.0
+    assert f"run {two[0].run}" in skew(two[1], lab, offset_ns=-100 * S)["note"] and observed_skew(lab) == -95.0
     lab.ask("n1", "fork")
     time.sleep(0.3)  # both agents sweep meanwhile, and neither may remove the other's offset
-    assert seen(lab) == -95.0
+    assert observed_skew(lab) == -95.0
     ending = two if first_ends_first else two[::-1]
     evidence = ending[0].ask("undo", token="1")
     assert evidence["in_place"] and "changes its clock" in evidence["nodes"]["n1"]["note"], evidence
-    assert seen(lab) == (-100.0 if first_ends_first else 5.0)
-    assert ending[1].ask("undo", token="1")["in_place"] and seen(lab) == 0.0
+    assert observed_skew(lab) == (-100.0 if first_ends_first else 5.0)
+    assert ending[1].ask("undo", token="1")["in_place"] and observed_skew(lab) == 0.0
 
 
-def test_turns_of_two_harnesses_are_those_of_the_stricter_and_a_pause_stays_one(tmp_path):
+def test_stricter_signal_throttle_applies_and_respects_a_pause(tmp_path):
     pid = os.fork()
     if pid == 0:
         while True:
             pass
-    process, throttles, ledgers = identify(pid), [], [Ledger(), Ledger(), Ledger()]
+    process, throttles, ledgers = identify_process(pid), [], [Ledger(), Ledger(), Ledger()]
     try:
         for number, ledger in enumerate(ledgers):
             ledger.apply_record({"note": "run", "details": [f"r{number}", 8.0, str(tmp_path / "record")]})
         for ledger, share in zip(ledgers, (0.5, 0.1), strict=False):
-            throttles.append(Throttle(ledger))
+            throttles.append(SignalThrottle(ledger))
             throttles[-1].limit(process, share)
         throttles[0].refresh()
         assert [bool(each._last_sent) for each in throttles] == [False, True]

@@ -10,11 +10,11 @@ import time
 import pytest
 
 from splitbrain.nemeses.agent import leftovers
-from splitbrain.nemeses.agent.processes.process import identify
+from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.nemeses.agent.undo.claims import Claims
-from splitbrain.nemeses.agent.undo.shared_record import shared_place
+from splitbrain.nemeses.agent.undo.shared_record import shared_folder
 from testkit.nemeses.lab import AGENT, Harness, Lab, bare_agent, needs_lab, until
-from tests.nemeses.own_group import Own
+from tests.nemeses.own_group import OwnGroup
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -30,7 +30,7 @@ def lab():
 
 @pytest.fixture
 def own(lab):
-    made = Own(lab)
+    made = OwnGroup(lab)
     yield made
     made.close()
 
@@ -41,12 +41,12 @@ def two(lab):
     yield made
     for each in made:
         each.close()
-    assert not os.path.exists(shared_place())
+    assert not os.path.exists(shared_folder())
 
 
 @needs_lab
 @pytest.mark.parametrize("first_ends_first", [True, False])
-def test_the_last_of_two_gives_back_what_stood_there_before_the_first(own, two, first_ends_first):
+def test_last_harness_restores_the_original_limits(own, two, first_ends_first):
     before, (one, other) = (own.cpu, own.memory), two
     assert one.limit(cpu=20)["in_place"] and one.limit("m", memory=64 * MB)["in_place"]
     assert other.limit(cpu=50)["in_place"] and other.limit("m", memory=8 * MB)["in_place"]  # one is stricter by CPU, the other by memory
@@ -62,7 +62,7 @@ def test_the_last_of_two_gives_back_what_stood_there_before_the_first(own, two, 
 
 
 @needs_lab
-def test_what_a_killed_harness_claimed_ends_with_its_lease(own, two):
+def test_killed_harnesses_claims_end_with_its_lease(own, two):
     before, (one, other) = own.cpu, two
     assert one.limit(cpu=5)["in_place"] and other.limit(cpu=50)["in_place"]
     one.kill()
@@ -75,7 +75,7 @@ def test_what_a_killed_harness_claimed_ends_with_its_lease(own, two):
 
 
 @needs_lab
-def test_heal_ends_the_claims_of_a_dead_run_and_no_others(own, two):
+def test_heal_releases_only_the_dead_runs_claims(own, two):
     before, (one, other) = own.cpu, two
     assert one.limit(cpu=5)["in_place"] and other.limit(cpu=50)["in_place"]
     one.kill()
@@ -87,7 +87,7 @@ def test_heal_ends_the_claims_of_a_dead_run_and_no_others(own, two):
 
 
 @needs_lab
-def test_no_limit_gives_more_than_the_group_has_by_itself(own, two):
+def test_limit_never_loosens_the_groups_own_quota(own, two):
     own.cpu = [50000, 100000]
     refused = two[0].limit(cpu=80)
     assert not refused["in_place"] and "a limit of its own of 50 % of a CPU" in refused["why"]
@@ -100,7 +100,7 @@ def test_no_limit_gives_more_than_the_group_has_by_itself(own, two):
 
 
 @needs_lab
-def test_what_its_owner_sets_meanwhile_stands_at_the_end(own, two):
+def test_owners_change_during_the_fault_becomes_the_original(own, two):
     assert all(each.limit(cpu=5)["in_place"] for each in two)
     own.cpu = [70000, 100000]  # docker update --cpus 0.7
     until(lambda: own.cpu == [1000, 20000] or two[0].ask("traces") is None, 3)  # the fault goes on
@@ -110,11 +110,11 @@ def test_what_its_owner_sets_meanwhile_stands_at_the_end(own, two):
     assert own.cpu == [60000, 100000]
 
 
-def soft(pid):
+def soft_fd_limit(pid):
     return resource.prlimit(pid, resource.RLIMIT_NOFILE)[0]
 
 
-BREEDS = """
+SPAWNER_SCRIPT = """
 import os, subprocess, sys, time
 for line in sys.stdin:
     if line == "breed\\n":
@@ -123,10 +123,10 @@ for line in sys.stdin:
 
 
 @needs_lab
-def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
+def test_children_started_under_a_limit_get_their_parents_original(lab, two):
     """This includes a child that no agent has noticed yet."""
     inside = ["nsenter", "--net=" + lab.netns("n1")]
-    parent = subprocess.Popen([*inside, sys.executable, "-c", BREEDS], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+    parent = subprocess.Popen([*inside, sys.executable, "-c", SPAWNER_SCRIPT], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     children = []
 
     def spawn_child():
@@ -135,16 +135,16 @@ def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
 
     try:
         spawn_child()
-        before = soft(children[0])
+        before = soft_fd_limit(children[0])
         assert all(each.limit(fds=9)["in_place"] for each in two)
         spawn_child()
-        until(lambda: soft(children[1]) < before or two[0].ask("traces") is None, 3)
+        until(lambda: soft_fd_limit(children[1]) < before or two[0].ask("traces") is None, 3)
         spawn_child()
         two[0].undo()
-        assert soft(parent.pid) < before
+        assert soft_fd_limit(parent.pid) < before
         spawn_child()
         two[1].undo()
-        assert {soft(pid) for pid in [parent.pid, *children]} == {before}
+        assert {soft_fd_limit(pid) for pid in [parent.pid, *children]} == {before}
     finally:
         for pid in [parent.pid, *children]:
             os.kill(pid, signal.SIGKILL)
@@ -152,7 +152,7 @@ def test_children_that_were_born_under_a_limit_get_their_parents_own(lab, two):
 
 
 @needs_lab
-def test_processes_that_end_while_they_are_limited_or_healed_are_healed(lab, two):
+def test_processes_exiting_during_limit_or_heal_cause_no_failure(lab, two):
     busy = "while :; do for i in 1 2 3 4 5 6; do /bin/true; done; done"
     spawner = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "sh", "-c", busy])
     try:
@@ -168,7 +168,7 @@ def test_processes_that_end_while_they_are_limited_or_healed_are_healed(lab, two
 
 
 @needs_lab
-def test_a_draw_is_never_a_better_priority_than_the_thread_had(lab, two):
+def test_sampled_priority_never_exceeds_the_original(lab, two):
     victim = subprocess.Popen(["nsenter", "--net=" + lab.netns("n1"), "nice", "-n", "12", "sleep", "600"])
     try:
         until(lambda: os.getpriority(os.PRIO_PROCESS, victim.pid) == 12, 3)
@@ -185,7 +185,7 @@ def test_a_draw_is_never_a_better_priority_than_the_thread_had(lab, two):
         victim.wait()
 
 
-def test_a_lease_that_others_ended_ends_the_agent(tmp_path):
+def test_agent_exits_when_others_have_released_its_claims(tmp_path):
     """If others have released its claims, as after a long hang, the agent must not go on as if it held them."""
     place = str(tmp_path / "record")
     with bare_agent([sys.executable, "-I", "-u", str(AGENT)]) as ask:
@@ -194,40 +194,40 @@ def test_a_lease_that_others_ended_ends_the_agent(tmp_path):
         try:
             at = {"pids": [process.pid], "netns": "", "addresses": [], "bridges": {}}
             assert ask("limit", token="1", limits={"fds": 0}, nodes={"n1": at})["in_place"]
-            assert leftovers.undo_effects("late", [], place)[0] and identify(process.pid) is not None
+            assert leftovers.undo_effects("late", [], place)[0] and identify_process(process.pid) is not None
             ask.process.wait(5)
         finally:
             process.kill()
             process.wait()
 
 
-def test_the_claims_of_a_dead_run_are_ended_and_not_those_of_who_ends_them(tmp_path):
+def test_releasing_a_dead_runs_claims_keeps_our_own(tmp_path):
     place, process = str(tmp_path / "record"), subprocess.Popen(["sleep", "60"])
-    where = f"{process.pid}:{identify(process.pid).started}"
+    where = f"{process.pid}:{identify_process(process.pid).started}"
     try:
         claims = [Claims() for _ in range(3)]
         for run, each in zip(("", "dead", "living"), claims, strict=True):
             each.configure(run, 8.0 if run == "living" else -99.0, place)
             each.acquire("fds", {where: 5 + len(run)})
-        assert soft(process.pid) == 5
+        assert soft_fd_limit(process.pid) == 5
         claims[2].renew()
-        assert soft(process.pid) == 11 and claims[2].other_claimants("fds", where) == []
-        assert claims[2].release("fds", [where])[where].value == soft(process.pid) > 11
+        assert soft_fd_limit(process.pid) == 11 and claims[2].other_claimants("fds", where) == []
+        assert claims[2].release("fds", [where])[where].value == soft_fd_limit(process.pid) > 11
         assert not os.path.exists(place)
     finally:
         process.kill()
         process.wait()
 
 
-def test_who_may_have_less_meanwhile_than_he_had_gets_what_he_may_have(tmp_path):
+def test_restored_limit_is_capped_at_a_lowered_hard_limit(tmp_path):
     """A process may lower its hard limit during the fault, and a higher soft limit would then be refused."""
     place, process, claims = str(tmp_path / "record"), subprocess.Popen(["sleep", "60"]), Claims()
-    where = f"{process.pid}:{identify(process.pid).started}"
+    where = f"{process.pid}:{identify_process(process.pid).started}"
     try:
         claims.configure("one", 8.0, place)
         claims.acquire("fds", {where: 9})
         resource.prlimit(process.pid, resource.RLIMIT_NOFILE, (9, 100))
-        assert not claims.release("fds", [where])[where].why and soft(process.pid) == 100
+        assert not claims.release("fds", [where])[where].why and soft_fd_limit(process.pid) == 100
     finally:
         process.kill()
         process.wait()

@@ -5,7 +5,7 @@ import time
 
 import pytest
 
-from splitbrain.nemeses.agent.undo.shared_record import shared_place
+from splitbrain.nemeses.agent.undo.shared_record import shared_folder
 from testkit.nemeses.lab import Harness, Lab, needs_lab, until, without_nft
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -27,15 +27,15 @@ def two(lab):
     yield made
     for each in made:
         each.close()
-    assert not os.path.exists(shared_place()) and lab.tables() == ""
+    assert not os.path.exists(shared_folder()) and lab.tables() == ""
 
 
-def do(harness, what, token="1", **more):
+def inject(harness, what, token="1", **more):
     return harness.ask(what, token=token, pairs=BOTH, nodes=harness.lab.places(), **more)
 
 
 def delay(harness, token="1", ms=40):
-    return do(harness, "shape", token, quality={"delay_ms": ms})
+    return inject(harness, "shape", token, quality={"delay_ms": ms})
 
 
 @needs_lab
@@ -43,11 +43,11 @@ def delay(harness, token="1", ms=40):
 def test_a_cut_holds_while_another_harness_delays_the_link(lab, two, cut_first):
     cutting, delaying = two
     if cut_first:
-        assert do(cutting, "cut")["in_place"]
+        assert inject(cutting, "cut")["in_place"]
         assert delay(delaying)["in_place"]
     else:
         assert delay(delaying, ms=300)["in_place"]
-        found = do(cutting, "cut")
+        found = inject(cutting, "cut")
         assert found["in_place"], found
     assert lab.hears("n2", 0.6) == {"3", "3v6"} and lab.hears("n1", 0.3) == {"3", "3v6"}
     evidence = cutting.ask("undo", token="1")
@@ -59,12 +59,12 @@ def test_a_cut_holds_while_another_harness_delays_the_link(lab, two, cut_first):
 
 
 @needs_lab
-def test_a_cut_says_so_where_who_delays_the_link_does_not_heed_it(lab, two):
+def test_partition_fails_if_another_harness_keeps_delivering(lab, two):
     cutting, delaying = two
     assert delay(delaying)["in_place"]
     os.kill(delaying.pids["pid"], 19)  # the agent hangs, but its forwarder keeps delivering
     try:
-        found = do(cutting, "cut")
+        found = inject(cutting, "cut")
     finally:
         os.kill(delaying.pids["pid"], 18)
     assert not found["in_place"] and f"another harness (run {delaying.run}) degrades this link" in found["why"]
@@ -73,9 +73,9 @@ def test_a_cut_says_so_where_who_delays_the_link_does_not_heed_it(lab, two):
 
 
 @needs_lab
-def test_two_cuts_of_one_pair_are_both_met_and_end_one_by_one(lab, two):
+def test_two_partitions_of_one_pair_are_both_exercised_and_end_separately(lab, two):
     for each in two:
-        found = do(each, "cut")
+        found = inject(each, "cut")
         assert found["in_place"], found
     lab.hears("n1", 0.3)
     evidence = two[0].ask("undo", token="1")
@@ -88,7 +88,7 @@ def test_two_cuts_of_one_pair_are_both_met_and_end_one_by_one(lab, two):
 
 
 @needs_lab
-def test_a_link_is_worsened_by_one_harness_and_the_other_says_why_not(lab, two):
+def test_second_harness_cannot_degrade_the_same_link(lab, two):
     assert delay(two[0])["in_place"]
     with pytest.raises(AssertionError, match=f"another harness .run {two[0].run}. degrades these links"):
         delay(two[1])
@@ -100,10 +100,10 @@ def test_a_link_is_worsened_by_one_harness_and_the_other_says_why_not(lab, two):
 
 
 @needs_lab
-def test_resets_and_flaps_know_what_another_harness_cuts(lab, two):
-    assert do(two[0], "cut")["in_place"]
-    assert f"fails: another harness (run {two[0].run}) cuts them off" in do(two[1], "reset")["why"]
-    assert do(two[1], "flap", "2", down_s=0.1, up_s=0.1)["in_place"]
+def test_resets_and_flaps_account_for_another_harnesses_partition(lab, two):
+    assert inject(two[0], "cut")["in_place"]
+    assert f"fails: another harness (run {two[0].run}) cuts them off" in inject(two[1], "reset")["why"]
+    assert inject(two[1], "flap", "2", down_s=0.1, up_s=0.1)["in_place"]
     time.sleep(0.6)
     evidence = two[1].ask("undo", token="2")
     assert evidence["in_place"] and evidence["exercised"] and "why" not in evidence, evidence
@@ -116,13 +116,13 @@ def test_without_nft_a_cut_of_two_harnesses_holds_until_both_have_ended_it(lab, 
     two = [Harness(lab, f"{name}{os.getpid()}", links=True, silence_s=60.0) for name in ("one", "two")]
     try:
         for each in two:
-            found = do(each, "cut")
+            found = inject(each, "cut")
             assert found["in_place"] and found["mechanism"] == "blackhole policy rules at the receiver", found
         time.sleep(0.3)
         evidence = two[0].ask("undo", token="1")
         assert evidence["in_place"] and evidence["exercised"], evidence
         assert lab.hears("n2") == lab.hears("n1") == {"3", "3v6"}
-        assert do(two[0], "cut")["in_place"]
+        assert inject(two[0], "cut")["in_place"]
         os.kill(two[0].pids["pid"], 9)  # its watchdog removes all that it had done
         time.sleep(0.5)
         until(lambda: lab.hears("n2", 0.1) == {"3", "3v6"}, 3)

@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.fault import View
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.partition import SHAPES, Partition
-from splitbrain.nemeses.schedule.targets import NoTarget
+from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected
 from splitbrain.nemeses.shared import partition_shapes
-from splitbrain.nemeses.shared.link_quality import pairs_of
+from splitbrain.nemeses.shared.link_quality import affected_pairs
 from tests.nemeses.fake_plane import Plane
 
 CLUSTERS = [[f"n{i}" for i in range(1, n + 1)] for n in range(1, 8)]
@@ -32,7 +32,7 @@ def test_split_leaves_each_side_whole_and_nothing_between(nodes):
 @pytest.mark.parametrize("nodes", CLUSTERS, ids=len)
 def test_alone_leaves_each_chosen_node_to_itself(nodes):
     for chosen in combinations(nodes, min(2, len(nodes))):
-        hears = heard(partition_shapes.alone(chosen, nodes), nodes)
+        hears = heard(partition_shapes.isolate_each(chosen, nodes), nodes)
         assert all(hears[node] == ({node} if node in chosen else set(nodes) - set(chosen)) for node in nodes)
 
 
@@ -72,7 +72,7 @@ def test_a_ring_of_five_cuts_both_ways_and_of_three_one_way():
     assert len(three) == 3 and not three & {(b, a) for a, b in three}
 
 
-def test_majorities_always_meet():
+def test_any_two_majorities_overlap():
     for nodes in CLUSTERS:
         size = partition_shapes.majority(len(nodes))
         assert all(set(a) & set(b) for a in combinations(nodes, size) for b in combinations(nodes, size))
@@ -131,12 +131,12 @@ def test_no_shape_is_left_out():
     assert {shape for shape, _ in HEARD} | {"custom"} == set(SHAPES)
 
 
-async def test_a_third_of_three_that_is_no_node_is_said():
-    with pytest.raises(NoTarget, match="minority-third of 3 nodes"):
+async def test_minority_third_of_three_nodes_is_refused():
+    with pytest.raises(NoNodesSelected, match="minority-third of 3 nodes"):
         await partitioned("minority-third", 3)
 
 
-async def test_given_targets_and_pairs_decide():
+async def test_explicit_nodes_and_pairs_override_random_choice():
     others = {"n3", "n4", "n5"}
     assert await partitioned("alone", 5, ["n1", "n2"]) == {"n1": {"n1"}, "n2": {"n2"}, **dict.fromkeys(others, others)}
     assert await partitioned("one-way", 3, ["n2"], direction="in") == {"n1": {"n1", "n2", "n3"}, "n2": {"n2"}, "n3": {"n1", "n2", "n3"}}
@@ -148,10 +148,10 @@ async def test_given_targets_and_pairs_decide():
     }
 
 
-def test_worse_links_of_a_node_are_those_to_and_from_everybody_else():
+def test_degraded_pairs_follow_direction_and_explicit_pairs():
     params = {"pairs": [], "direction": "both"}
-    assert pairs_of(["n1"], params, CLUSTERS[2]) == [("n1", "n2"), ("n1", "n3"), ("n2", "n1"), ("n3", "n1")]
-    assert pairs_of(["n1"], {**params, "direction": "out"}, CLUSTERS[2]) == [("n1", "n2"), ("n1", "n3")]
-    assert pairs_of(["n1"], {**params, "direction": "in"}, CLUSTERS[2]) == [("n2", "n1"), ("n3", "n1")]
-    assert len(pairs_of([], params, CLUSTERS[2])) == 6  # nobody named: all links
-    assert pairs_of(["n1"], {**params, "pairs": [["n3", "n2"], ["n3", "n9"]]}, CLUSTERS[2]) == [("n3", "n2")]
+    assert affected_pairs(["n1"], params, CLUSTERS[2]) == [("n1", "n2"), ("n1", "n3"), ("n2", "n1"), ("n3", "n1")]
+    assert affected_pairs(["n1"], {**params, "direction": "out"}, CLUSTERS[2]) == [("n1", "n2"), ("n1", "n3")]
+    assert affected_pairs(["n1"], {**params, "direction": "in"}, CLUSTERS[2]) == [("n2", "n1"), ("n3", "n1")]
+    assert len(affected_pairs([], params, CLUSTERS[2])) == 6  # nobody named: all links
+    assert affected_pairs(["n1"], {**params, "pairs": [["n3", "n2"], ["n3", "n9"]]}, CLUSTERS[2]) == [("n3", "n2")]

@@ -8,10 +8,10 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.cluster import Status
-from splitbrain.harness.fault import View
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.nemeses.agent.processes.process import stopped
+from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.nemeses.agent.processes.process import is_stopped
 from splitbrain.nemeses.fds import Fds
 from splitbrain.nemeses.memory import Memory
 from splitbrain.nemeses.scheduling import Scheduling
@@ -47,17 +47,17 @@ async def plane(lab):
     await made.close()
 
 
-async def nobody():
+async def no_primaries():
     return []
 
 
 def view():
-    return View(NODES, {}, nobody, Random(7), 1.0)
+    return View(NODES, {}, no_primaries, Random(7), 1.0)
 
 
-def stand_still(pid):
+def pause_process(pid):
     os.kill(pid, signal.SIGSTOP)
-    until(lambda: stopped(pid), 2)  # else SIGTERM, with the lower number, is delivered first
+    until(lambda: is_stopped(pid), 2)  # else SIGTERM, with the lower number, is delivered first
 
 
 @needs_lab
@@ -74,21 +74,21 @@ async def test_stop_ends_a_service_and_the_heal_starts_it(lab, plane):
 
 
 @needs_lab
-async def test_a_service_that_does_not_end_in_time_is_killed_and_said(lab, plane):
-    stand_still(lab.services["n2"].pid)  # SIGTERM waits until it goes on
+async def test_service_that_does_not_stop_in_time_is_killed_and_reported(lab, plane):
+    pause_process(lab.services["n2"].pid)  # SIGTERM waits until it goes on
     outcome = await Stop().inject(plane, "1", ["n1", "n2"], {"limit": 0.3}, view())
     assert outcome.result == "injected" and outcome.evidence["left_out"] == ["n2"], outcome
     assert "n2 did not end within 0.3 s of SIGTERM, and was killed" in outcome.why
     assert lab.services["n2"].poll() == -signal.SIGKILL
     assert (await plane.undo("1"))["in_place"]
-    stand_still(lab.services["n2"].pid)
+    pause_process(lab.services["n2"].pid)
     alone = await Stop().inject(plane, "2", ["n2"], {"limit": 0.2}, view())
     assert alone.result == "failed" and "n2 did not end" in alone.why
     assert lab.services["n2"].poll() is None  # started again: nothing half-broken goes on
 
 
 @needs_lab
-async def test_what_is_down_is_not_stopped(lab, plane):
+async def test_stop_is_skipped_for_a_node_that_is_down(lab, plane):
     await plane.kill("0", ["n1"])
     assert (await Stop().inject(plane, "1", ["n1"], {"limit": 1.0}, view())).result == "skipped"
     assert (await plane.undo("0"))["in_place"] and (await plane.undo("1"))["in_place"]
@@ -118,7 +118,7 @@ async def test_each_limit_is_injected_through_the_plane_and_healed(lab, plane, f
 
 
 @needs_lab
-async def test_an_end_under_a_limit_that_the_cluster_has_not_noticed_yet_counts(lab, plane, monkeypatch):
+async def test_exit_under_a_limit_counts_even_if_the_cluster_notices_late(lab, plane, monkeypatch):
     assert (await Memory().inject(plane, "1", ["n1"], {"headroom": 32.0}, view())).result == "injected"
     lab.services["n1"].kill()
     lab.services["n1"].wait()
@@ -133,7 +133,7 @@ async def test_an_end_under_a_limit_that_the_cluster_has_not_noticed_yet_counts(
 
 
 @needs_lab
-async def test_who_ends_under_a_limit_is_no_finding_and_is_started_again(lab, plane):
+async def test_exit_under_a_limit_is_expected_and_the_node_is_restarted(lab, plane):
     outcome = await Memory().inject(plane, "1", ["n1"], {"headroom": 32.0}, view())
     assert outcome.result == "injected", outcome
     assert ("may-exit", {"token": "1", "nodes": ["n1"], "why": "its memory is limited", "for_good": False}) in plane.events
@@ -147,7 +147,7 @@ async def test_who_ends_under_a_limit_is_no_finding_and_is_started_again(lab, pl
 
 
 @needs_lab
-async def test_the_heal_of_everything_pays_what_is_owed(lab, plane):
+async def test_final_heal_runs_pending_undo_actions_once(lab, plane):
     undo_calls = []
 
     async def undo():

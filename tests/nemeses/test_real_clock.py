@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from splitbrain.harness.plane import ClockChange, Mechanism
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Mechanism
 from splitbrain.nemeses.agent.clock import machine
-from splitbrain.nemeses.agent.clock.machine import FIRST_PIDS, RealClock, real_clock_mechanism, why_shared
+from splitbrain.nemeses.agent.clock.machine import INITIAL_PID_NAMESPACE, RealClock, real_clock_mechanism, shared_clock_reason
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from splitbrain.nemeses.clock import Clock
 
@@ -42,7 +42,7 @@ def ledger(tmp_path):
     assert not (tmp_path / "record").exists()
 
 
-def test_bumps_add_up_and_each_takes_its_own_away(clock, ledger):
+def test_bumps_add_up_and_end_separately(clock, ledger):
     real_clock = RealClock(ledger())
     first = real_clock.bump("1", {"n1": {"offset_ns": 5 * SECOND}})
     assert first["in_place"] and first["nodes"]["n1"]["offset_ns"] == 5 * SECOND and clock["apart"] == 1005 * SECOND
@@ -54,7 +54,7 @@ def test_bumps_add_up_and_each_takes_its_own_away(clock, ledger):
 
 
 @pytest.mark.parametrize("first_ends_first", [True, False])
-def test_of_several_harnesses_the_last_one_restores_true_time(clock, ledger, first_ends_first):
+def test_last_harness_restores_true_time(clock, ledger, first_ends_first):
     one, other = RealClock(ledger("one")), RealClock(ledger("other"))
     assert one.bump("1", {"n1": {"offset_ns": 5 * SECOND}})["in_place"]
     second = other.bump("1", {"n1": {"offset_ns": 3 * SECOND}})
@@ -73,34 +73,34 @@ def test_a_clock_that_somebody_else_sets_back_is_not_exercised(clock, ledger):
     assert not evidence["exercised"] and evidence["in_place"] and clock["apart"] == 1000 * SECOND
 
 
-def test_the_watchdog_sets_true_time_from_what_was_noted(clock, ledger):
+def test_watchdog_restores_true_time_from_the_record(clock, ledger):
     RealClock(ledger()).bump("1", {"n1": {"offset_ns": 5 * SECOND}})
     assert ledger().undo() == [] and clock["apart"] == 1000 * SECOND
 
 
-def test_only_a_bump_of_one_host_is_made(clock, ledger):
+def test_only_a_uniform_bump_is_accepted(clock, ledger):
     real_clock = RealClock(ledger())
     for requests in ({"n1": {"rate": 1.5}}, {"n1": {"strobe_ns": 5}}, {"n1": {"offset_ns": 1}, "n2": {"offset_ns": 2}}):
         assert "only be bumped" in real_clock.bump("1", requests)["why"]
     assert clock["set"] == 0 and real_clock.fault_ids == []
 
 
-def test_containers_are_told_by_their_marks_and_by_their_namespace(tmp_path):
-    assert "cannot be seen" in why_shared(str(tmp_path))
+def test_containers_are_detected_by_marker_files_and_namespace(tmp_path):
+    assert "cannot be seen" in shared_clock_reason(str(tmp_path))
     (tmp_path / ".dockerenv").touch()
-    assert "(/.dockerenv)" in why_shared(str(tmp_path))
-    ours = os.stat("/proc/self/ns/pid").st_ino == FIRST_PIDS
-    marked = any(os.path.exists(marker) for marker in machine.MARKERS)
+    assert "(/.dockerenv)" in shared_clock_reason(str(tmp_path))
+    ours = os.stat("/proc/self/ns/pid").st_ino == INITIAL_PID_NAMESPACE
+    marked = any(os.path.exists(marker) for marker in machine.CONTAINER_MARKERS)
     found = real_clock_mechanism()
     assert found["works"] or "container" in found["why"] or "CAP_SYS_TIME" in found["why"]
     assert not (found["works"] and (marked or not ours))
 
 
-def test_the_two_clocks_are_read_at_one_moment():
+def test_clock_difference_is_accurate():
     assert abs(machine.clock_difference() - (time.time_ns() - time.monotonic_ns())) < SECOND // 100
 
 
-async def test_the_fault_asks_for_the_real_clock_only_when_told():
+async def test_real_parameter_requests_the_real_clock_for_bumps_only():
     requests = []
 
     class Plane:

@@ -6,15 +6,15 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.fault import View
-from splitbrain.harness.generators import any_of, clients, limit, repeat, stagger
-from splitbrain.harness.generators.simulate import simulate
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.plane import Mechanism
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
+from splitbrain.harness.core.generators.simulate import simulate
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.generator import schedule_generator
 from splitbrain.nemeses.schedule.line import Line
-from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from tests.nemeses.schedule_drivers import NODES, driver
 
 S = 1_000_000_000
@@ -106,13 +106,13 @@ def test_a_file_is_read_with_its_times_in_any_unit(tmp_path):
         ("seed = 1", "has no [[line]]"),
     ],
 )
-def test_a_wrong_schedule_is_refused_with_a_way_out(tmp_path, text, says):
+def test_invalid_schedule_is_refused_with_a_hint(tmp_path, text, says):
     with pytest.raises(UsageError) as refusal:
         driver(tmp_path, text)
     assert says in str(refusal.value) and "Way out:" in str(refusal.value) and "schedule.toml" in str(refusal.value)
 
 
-def test_a_line_without_a_target_strikes_one_node_unless_its_shape_or_pairs_say_whom(tmp_path):
+def test_selector_defaults_to_one_unless_shape_or_pairs_choose_nodes(tmp_path):
     """A clock fault also has a `shape`, but that selects no nodes."""
 
     def target(line):
@@ -123,7 +123,7 @@ def test_a_line_without_a_target_strikes_one_node_unless_its_shape_or_pairs_say_
 
 
 @pytest.mark.parametrize("limit_s", [12.0, 30.0, 60.0])
-def test_names_expand_so_that_every_kind_comes_twice_and_the_first_within_three_seconds(tmp_path, limit_s):
+def test_generated_schedule_has_each_fault_twice_and_starts_within_three_seconds(tmp_path, limit_s):
     kinds = ["partition", "kill", "pause", "clock", "restart"]
     for seed in range(60):
         lines = driver(tmp_path, nemesis=kinds, seed=seed, time_limit_s=limit_s).lines
@@ -137,7 +137,7 @@ def test_names_expand_so_that_every_kind_comes_twice_and_the_first_within_three_
     assert driver(tmp_path, nemesis=kinds, seed=1).lines != driver(tmp_path, nemesis=kinds, seed=2).lines
 
 
-def test_kinds_that_expand_overlap(tmp_path):
+def test_generated_faults_overlap(tmp_path):
     lines = driver(tmp_path, nemesis=["partition", "kill", "pause", "clock"], time_limit_s=60.0, interval_s=6.0).lines
     spans = [(line.at[0], line.at[0] + line.lasts) for line in lines]
     inside = sum(any(a < start < b for a, b in spans) for start, _ in spans)
@@ -154,7 +154,7 @@ def complete(after):
     return end
 
 
-def test_lines_strike_and_heal_on_threads_of_their_own_and_each_heal_names_its_injection():
+def test_each_line_injects_and_heals_on_its_own_thread():
     lines = [
         Line("partition", (1.0, 6.0), "one", {}, 3.0),
         Line("kill", (2.0,), "one", {}, None),  # until the end: healed with all the rest
@@ -191,23 +191,23 @@ def view(primaries=(), seed=1, roles=None):
     return View(NODES, roles or {}, ask, Random(seed), 1.0)
 
 
-async def test_specs_mean_what_they_say():
+async def test_selectors_resolve_to_the_expected_nodes():
     sizes = {"one": 1, "minority": 2, "majority": 3, "minority-third": 1, "halves": 2, "all": 5}
     for seed in range(20):
-        assert {spec: len(await resolve(spec, view(seed=seed))) for spec in sizes} == sizes
-        assert 1 <= len(await resolve("any", view(seed=seed))) <= 5
-    assert await resolve("primary", view(["n4", "n2"])) == ["n2", "n4"]
-    assert await resolve("primary-or-one", view(["n4"])) == ["n4"]
-    assert len(await resolve("primary-or-one", view())) == 1
-    assert await resolve("role:db", view(roles={"n2": "db", "n3": "web"})) == ["n2"]
-    assert await resolve(["n3", "n1"], view()) == ["n1", "n3"]
-    assert await resolve("n5", view()) == ["n5"]
+        assert {spec: len(await resolve_selector(spec, view(seed=seed))) for spec in sizes} == sizes
+        assert 1 <= len(await resolve_selector("any", view(seed=seed))) <= 5
+    assert await resolve_selector("primary", view(["n4", "n2"])) == ["n2", "n4"]
+    assert await resolve_selector("primary-or-one", view(["n4"])) == ["n4"]
+    assert len(await resolve_selector("primary-or-one", view())) == 1
+    assert await resolve_selector("role:db", view(roles={"n2": "db", "n3": "web"})) == ["n2"]
+    assert await resolve_selector(["n3", "n1"], view()) == ["n1", "n3"]
+    assert await resolve_selector("n5", view()) == ["n5"]
     for spec, why in (("primary", "no node says"), ("role:x", "has the role x"), (["n9"], "is a node")):
-        with pytest.raises(NoTarget, match=why):
-            await resolve(spec, view())
+        with pytest.raises(NoNodesSelected, match=why):
+            await resolve_selector(spec, view())
 
 
-def test_what_cannot_be_made_here_is_said(tmp_path):
+def test_unsupported_fault_is_reported_with_a_reason(tmp_path):
     schedule = driver(tmp_path, nemesis=["partition", "clock"])
     mechanisms = {
         "links": Mechanism("links", "nft"),
@@ -219,7 +219,7 @@ def test_what_cannot_be_made_here_is_said(tmp_path):
     }
 
 
-def test_what_happened_is_a_schedule_that_replays(tmp_path):
+def test_recorded_schedule_can_be_replayed(tmp_path):
     schedule = driver(tmp_path, nemesis=["partition", "clock"])
     clock = {"line": 1, "target": "one", "params": {"shape": "bump", "offset": -1.25, "rate": 1.5, "amplitude": 1.0, "period": 0.4}}
     ops = [
@@ -248,7 +248,7 @@ def test_what_happened_is_a_schedule_that_replays(tmp_path):
     assert again[1].params == {**clock["params"], "real": False}
 
 
-def test_what_happened_to_links_keeps_its_own_parameters_and_what_the_fault_itself_drew(tmp_path):
+def test_recorded_link_faults_keep_parameters_and_sampled_values(tmp_path):
     schedule = driver(tmp_path, nemesis=["delay", "loss"])
     request = {"line": 0, "target": "one", "params": {"delay": 0.2, "jitter": 0.01, "direction": "both", "pairs": []}}
     sampled = {"line": 1, "target": "one", "params": {"chance": 0.3}}
@@ -268,7 +268,7 @@ def test_what_happened_to_links_keeps_its_own_parameters_and_what_the_fault_itse
     assert [line.params["pairs"] for line in driver(tmp_path, text).lines] == [[["n2", "n1"]], []]
 
 
-def test_faults_are_recorded_as_they_began_and_one_of_unknown_outcome_with_whom_it_was_to_strike(tmp_path):
+def test_faults_are_recorded_in_start_order_including_unknown_outcomes(tmp_path):
     schedule = driver(tmp_path, nemesis=["restart", "pause"])
     slow, quick = {"line": 0, "target": "one", "params": {}}, {"line": 1, "target": "minority", "params": {}}
     ops = [

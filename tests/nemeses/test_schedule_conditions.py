@@ -5,14 +5,14 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.fault import View
-from splitbrain.harness.generators import any_of, clients, limit, repeat, stagger
-from splitbrain.harness.generators.simulate import simulate
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
+from splitbrain.harness.core.generators.simulate import simulate
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
-from splitbrain.nemeses.schedule.targets import NoTarget, resolve
+from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from tests.nemeses.schedule_drivers import S
 
 NODES = ["n1", "n2", "n3", "n4", "n5"]
@@ -25,7 +25,7 @@ def driver(tmp_path, text, **changes):
     return ScheduleDriver(schedule=str(path), **plan)
 
 
-def ends(op):
+def complete_op(op):
     """Complete an operation. Clients' take 10 ms; "bad" ones fail and "lost" ones are unknown. Faults take 100 ms, and fail on n5."""
     if isinstance(op.process, int):
         return Op(-1, op.time + S // 100, op.process, {"bad": FAIL, "lost": INFO}.get(op.value, OK), op.f, op.value)
@@ -33,17 +33,17 @@ def ends(op):
     return Op(-1, op.time + S // 10, op.process, FAIL if failed else OK, op.f, op.value)
 
 
-def struck(made, load=None, facts=(), end_s=60.0):
+def nemesis_invocations(made, load=None, facts=(), end_s=60.0):
     """Return (seconds, fault or "heal", line number) for each nemesis invocation. An extra fact moves the time to the end."""
     faults = made.generator(0, round(end_s * S))
     whole = any_of(clients(load), faults) if load is not None else faults
     facts = [(round(at * S), f, value) for at, f, value in [*facts, (end_s + 1, "over", None)]]
-    ops = simulate(whole, ends, clients=2, nemeses=made.threads(), facts=facts)
+    ops = simulate(whole, complete_op, clients=2, nemeses=made.threads(), facts=facts)
     shown = [op for op in ops if op.type == INVOKE and isinstance(op.process, str)]
     return [(round(op.time / S, 3), op.f, int(op.process.partition(":")[2]) + 1) for op in shown]
 
 
-def test_a_line_strikes_each_time_that_what_it_waits_for_happens(tmp_path):
+def test_line_starts_each_time_its_condition_occurs(tmp_path):
     made = driver(
         tmp_path,
         """
@@ -58,14 +58,14 @@ def test_a_line_strikes_each_time_that_what_it_waits_for_happens(tmp_path):
     )
     facts_in_time = [(t, "primary-changed", None) for t in (3.0, 6.0, 7.0, 12.0, 29.8, 40.0)]
     # 3 s: before its window; 7 s: its fault lasts still, so that moment is missed; 29.8 s: `after` leads out of the window.
-    assert struck(made, facts=facts_in_time) == [(6.5, "kill", 1), (8.5, "heal", 1), (12.5, "kill", 1), (14.5, "heal", 1)]
+    assert nemesis_invocations(made, facts=facts_in_time) == [(6.5, "kill", 1), (8.5, "heal", 1), (12.5, "kill", 1), (14.5, "heal", 1)]
 
 
-def test_times_bounds_how_often(tmp_path):
+def test_times_limits_repetitions(tmp_path):
     made = driver(
         tmp_path, '[[line]]\nwhen = "primary changed"\ntimes = 1\nfault = "restart"\n[[line]]\nevery = "10s"\ntimes = 2\nfault = "restart"'
     )
-    assert struck(made, facts=[(1, "primary-changed", None), (3, "primary-changed", None)]) == [
+    assert nemesis_invocations(made, facts=[(1, "primary-changed", None), (3, "primary-changed", None)]) == [
         (0.0, "restart", 2), (1.0, "restart", 1), (10.0, "restart", 2)]  # fmt: skip
 
 
@@ -98,7 +98,7 @@ def test_lines_chain_on_each_other_by_name_and_number(tmp_path):
         for = "1s"
         """,
     )
-    assert struck(made) == [
+    assert nemesis_invocations(made) == [
         (5.0, "partition", 1),
         (6.1, "kill", 2),  # in place at 5.1 s, and a second later
         (6.2, "heal", 1),  # the kill is in place at 6.2 s
@@ -110,7 +110,7 @@ def test_lines_chain_on_each_other_by_name_and_number(tmp_path):
     ]
 
 
-def test_what_fails_never_begins_and_its_followers_say_so(tmp_path):
+def test_failed_injection_triggers_no_followers_and_they_are_reported_idle(tmp_path):
     made = driver(
         tmp_path,
         """
@@ -128,7 +128,7 @@ def test_what_fails_never_begins_and_its_followers_say_so(tmp_path):
         fault = "clock"
         """,
     )
-    assert struck(made) == [(1.0, "kill", 1)]
+    assert nemesis_invocations(made) == [(1.0, "kill", 1)]
     ops = [Op(0, S, "nemesis:0", INVOKE, "kill", {"line": 0, "target": "n5", "params": {}})]
     assert [idle["says"] for idle in made.idle(ops)] == [
         "line 2 (pause) waited for first begins, which did not happen",
@@ -136,7 +136,7 @@ def test_what_fails_never_begins_and_its_followers_say_so(tmp_path):
     ]
 
 
-def test_writes_are_counted_by_outcome_from_the_start_of_what_counts_them(tmp_path):
+def test_count_conditions_count_by_outcome_from_their_start_event(tmp_path):
     made = driver(
         tmp_path,
         """
@@ -155,9 +155,9 @@ def test_writes_are_counted_by_outcome_from_the_start_of_what_counts_them(tmp_pa
     load = [*({"f": "write", "value": i} for i in range(30)), *({"f": "read", "value": "bad"} for _ in range(5))]
     # A write each 100 ms from 0 s on, 10 ms each. The 11th is ok at 1.01 s. In place at 1.11 s; 5 more writes: 1.2 to 1.6 s.
     # Reads fail from 3.0 s on; the third at 3.21 s.
-    found = struck(made, limit(35, stagger(0.1, load, 0)))
+    found = nemesis_invocations(made, limit(35, stagger(0.1, load, 0)))
     assert [(f, line) for _, f, line in found] == [("partition", 1), ("pause", 2), ("heal", 2), ("heal", 1)]
-    writes = done(made, limit(35, stagger(0.1, load, 0)))
+    writes = client_completions(made, limit(35, stagger(0.1, load, 0)))
     oks = [t for t, f, type_ in writes if (f, type_) == ("write", OK)]
     begun = found[0][0] + 0.1
     assert found[0][0] == oks[10]
@@ -165,25 +165,25 @@ def test_writes_are_counted_by_outcome_from_the_start_of_what_counts_them(tmp_pa
     assert found[3][0] == [t for t, f, type_ in writes if type_ == FAIL and t > found[0][0]][2]
 
 
-def done(made, load):
+def client_completions(made, load):
     ops = simulate(
-        any_of(clients(load), made.generator(0, 60 * S)), ends, clients=2, nemeses=made.threads(), facts=[(61 * S, "over", None)]
+        any_of(clients(load), made.generator(0, 60 * S)), complete_op, clients=2, nemeses=made.threads(), facts=[(61 * S, "over", None)]
     )
     return [(round(op.time / S, 3), op.f, op.type) for op in ops if isinstance(op.process, int) and op.type != INVOKE]
 
 
 def test_for_is_the_upper_bound_of_until(tmp_path):
     made = driver(tmp_path, '[[line]]\nat = "1s"\nfault = "pause"\nfor = "1T"\nuntil = "writes acknowledged > 1000000"')
-    assert struck(made) == [(1.0, "pause", 1), (3.0, "heal", 1)]
+    assert nemesis_invocations(made) == [(1.0, "pause", 1), (3.0, "heal", 1)]
     made = driver(tmp_path, '[[line]]\nat = "1s"\nfault = "pause"\nuntil = "node ready n2"')  # without `for`: the end, or the condition
-    assert struck(made, facts=[(0.5, "ready", "n2"), (4, "ready", "n3"), (5, "ready", "n2")]) == [(1.0, "pause", 1), (5.0, "heal", 1)]
+    assert nemesis_invocations(made, facts=[(0.5, "ready", "n2"), (4, "ready", "n3"), (5, "ready", "n2")]) == [(1.0, "pause", 1), (5.0, "heal", 1)]
     assert made.facts() == {("ready", "n2")}
-    assert struck(made) == [(1.0, "pause", 1)]
+    assert nemesis_invocations(made) == [(1.0, "pause", 1)]
 
 
-def test_an_end_that_comes_while_the_fault_is_injected_still_ends_it(tmp_path):
+def test_until_during_injection_still_ends_the_fault(tmp_path):
     made = driver(tmp_path, '[[line]]\nat = "1s"\nfault = "pause"\nuntil = "primary-changed"\nfor = "9s"')
-    assert struck(made, facts=[(1.05, "primary-changed", None)]) == [(1.0, "pause", 1), (1.1, "heal", 1)]
+    assert nemesis_invocations(made, facts=[(1.05, "primary-changed", None)]) == [(1.0, "pause", 1), (1.1, "heal", 1)]
 
 
 def test_a_condition_beside_a_busy_load_delays_no_op(tmp_path):
@@ -192,7 +192,7 @@ def test_a_condition_beside_a_busy_load_delays_no_op(tmp_path):
     )
     ops = simulate(
         any_of(clients(limit(30, stagger(0.1, repeat({"f": "read"}), 0))), made.generator(0, 60 * S)),
-        ends,
+        complete_op,
         clients=2,
         nemeses=made.threads(),
         facts=[(61 * S, "over", None)],
@@ -217,20 +217,20 @@ for = "500ms"
 """
 
 
-def drawn(made):
-    ops = simulate(made.generator(0, 60 * S), ends, clients=1, nemeses=made.threads(), facts=[(61 * S, "over", None)])
+def all_invocations(made):
+    ops = simulate(made.generator(0, 60 * S), complete_op, clients=1, nemeses=made.threads(), facts=[(61 * S, "over", None)])
     return [(op.time, op.f, op.value) for op in ops if op.type == INVOKE]
 
 
-def test_ranges_are_drawn_from_the_seed_anew_each_turn(tmp_path):
+def test_ranges_are_resampled_from_the_seed_for_each_repetition(tmp_path):
     selectors, rates, shapes, lasts = set(), [], set(), []
     for seed in range(30):
         made = driver(tmp_path, RANGES, seed=seed)
-        assert drawn(made) == drawn(driver(tmp_path, RANGES, seed=seed))
-        found = drawn(made)
+        assert all_invocations(made) == all_invocations(driver(tmp_path, RANGES, seed=seed))
+        found = all_invocations(made)
         (cut,) = [each for each in found if each[1] == "partition"]
         assert 3 * S <= cut[0] <= 6 * S
-        (end,) = [each for each in found if each[2] == {"of": found_index(made)}] or [None]
+        (end,) = [each for each in found if each[2] == {"of": partition_index(made)}] or [None]
         lasts.append((end[0] - cut[0]) / S)
         shapes.add(cut[2]["params"]["shape"])
         selectors.add(cut[2]["target"])
@@ -243,8 +243,8 @@ def test_ranges_are_drawn_from_the_seed_anew_each_turn(tmp_path):
     assert all(0.5 <= rate <= 2 for rate in rates) and len(set(rates)) > 100
 
 
-def found_index(made):
-    ops = simulate(made.generator(0, 60 * S), ends, clients=1, nemeses=made.threads(), facts=[(61 * S, "over", None)])
+def partition_index(made):
+    ops = simulate(made.generator(0, 60 * S), complete_op, clients=1, nemeses=made.threads(), facts=[(61 * S, "over", None)])
     return next(op.index for op in ops if op.f == "partition")
 
 
@@ -255,36 +255,36 @@ def view(struck_by=None, primaries=(), seed=1):
     return View(NODES, {"n1": "db", "n2": "db"}, ask, Random(seed), 1.0, struck_by or {})
 
 
-async def test_targets_of_earlier_lines_and_of_the_rest():
+async def test_selectors_can_refer_to_earlier_lines_and_their_complement():
     bound = {"cut": ["n2"], "lost": ["n4"], "nobody": []}
-    assert await resolve("cut", view(bound)) == ["n2"]
-    assert await resolve("cut and lost", view(bound)) == ["n2", "n4"]
-    assert await resolve("others of cut and lost", view(bound)) == ["n1", "n3", "n5"]
-    assert await resolve("others of primary", view(primaries=["n3"])) == ["n1", "n2", "n4", "n5"]
-    assert await resolve("primary and role:db", view(primaries=["n3"])) == ["n1", "n2", "n3"]
-    found = {(await resolve("one of others of cut", view(bound, seed=seed)))[0] for seed in range(40)}
+    assert await resolve_selector("cut", view(bound)) == ["n2"]
+    assert await resolve_selector("cut and lost", view(bound)) == ["n2", "n4"]
+    assert await resolve_selector("others of cut and lost", view(bound)) == ["n1", "n3", "n5"]
+    assert await resolve_selector("others of primary", view(primaries=["n3"])) == ["n1", "n2", "n4", "n5"]
+    assert await resolve_selector("primary and role:db", view(primaries=["n3"])) == ["n1", "n2", "n3"]
+    found = {(await resolve_selector("one of others of cut", view(bound, seed=seed)))[0] for seed in range(40)}
     assert found == {"n1", "n3", "n4", "n5"}
-    assert len(await resolve("minority of others of cut and lost", view(bound))) == 1
-    assert len(await resolve("majority of others of cut and lost", view(bound))) == 2
+    assert len(await resolve_selector("minority of others of cut and lost", view(bound))) == 1
+    assert len(await resolve_selector("majority of others of cut and lost", view(bound))) == 2
     for spec, why in [("cut", "no line of that name has struck yet"), ("nobody", "struck no node"), ("others of all", "no others")]:
-        with pytest.raises(NoTarget, match=why):
-            await resolve(spec, view({"nobody": []}))
+        with pytest.raises(NoNodesSelected, match=why):
+            await resolve_selector(spec, view({"nobody": []}))
 
 
-def mixed(seed=7, impossible=(), limit_s=120.0, failover_s=1.0):
+def default_mix(seed=7, impossible=(), limit_s=120.0, failover_s=1.0):
     works = {effect: Mechanism(effect, "m", works=effect not in impossible, why="no") for effect in EFFECTS}
     plan = {"schedule": "", "interval_s": 10.0, "seed": seed, "failover_s": failover_s, "time_limit_s": limit_s, "nodes": NODES}
     return ScheduleDriver(nemesis=["default"], mechanisms=works, **plan)
 
 
-EFFECTS = sorted({find("faults", name).effect for name in names("faults")})
+EFFECTS = sorted({find("faults", name).effect for name in list_registered("faults")})
 
 
 def test_the_default_mix_is_quiet_then_single_then_overlaps_at_moments_of_change():
     kinds, seconds, episodes = set(), 0, 0
     for seed in range(40):
-        lines = mixed(seed).lines
-        assert lines == mixed(seed).lines and all(line.loose for line in lines)
+        lines = default_mix(seed).lines
+        assert lines == default_mix(seed).lines and all(line.loose for line in lines)
         fixed = [line for line in lines if line.at]
         assert min(line.at[0] for line in fixed) == 20.0
         single = [line for line in fixed if line.at[0] < 20 + 100 / 3]
@@ -297,11 +297,11 @@ def test_the_default_mix_is_quiet_then_single_then_overlaps_at_moments_of_change
         episodes += len(lines)
     assert kinds >= {"partition", "pause", "kill", "clock"}
     assert 0.05 < seconds / episodes < 0.3
-    assert min(line.at[0] for line in mixed(limit_s=30.0).lines if line.at) == 6.0  # a fifth of a short run
+    assert min(line.at[0] for line in default_mix(limit_s=30.0).lines if line.at) == 6.0  # a fifth of a short run
 
 
-def test_a_mix_draws_nothing_that_cannot_be_made_and_no_kind_of_it_is_asked_for_by_name():
-    made = mixed(impossible={"clock"})
+def test_mix_omits_unsupported_faults_and_marks_the_rest_as_random():
+    made = default_mix(impossible={"clock"})
     assert "clock" not in {line.fault for line in made.lines}
     assert all(facts["drawn"] for facts in made.possible({}).values())
     assert made.idle([]) == []

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.called import known_nodes
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.registry import find
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.protocols.target import Node
 
 pytestmark = pytest.mark.cluster
 
@@ -20,7 +20,7 @@ def lines(*raw):
     names = [node.name for node in NODES]
     frame = {"nemesis": [], "schedule": "", "interval_s": 1.0, "seed": 1, "failover_s": 1.0, "time_limit_s": 60.0, "nodes": names}
     given = [{"at": 0, "fault": "pause", **each} for each in raw]
-    return find("schedules", "driver")(lines=given, known=known_nodes(NODES), **frame).lines
+    return find("schedules", "driver")(lines=given, known=list_node_aliases(NODES), **frame).lines
 
 
 @pytest.mark.parametrize(
@@ -38,16 +38,16 @@ def lines(*raw):
         ("primary.1", "n3"),
     ],
 )
-def test_targets_by_their_owners_names(target, means):
+def test_selectors_accept_the_users_node_names(target, means):
     assert lines({"target": target})[0].target == means
 
 
-def test_a_lines_name_goes_before_a_services():
+def test_line_name_takes_precedence_over_service_name():
     first, second = lines({"name": "redis", "target": "n3"}, {"target": "others of redis"})
     assert (first.target, second.target) == ("n3", "others of redis")
 
 
-def test_pairs_alternatives_and_conditions_by_their_owners_names():
+def test_pairs_alternatives_and_conditions_accept_the_users_node_names():
     cut = {"fault": "partition", "shape": "custom"}
     (line,) = lines({**cut, "pairs": [["shop_primary_1", "redis"]]})
     assert line.params["pairs"] == [["n3", "n1"], ["n3", "n2"]]
@@ -58,7 +58,7 @@ def test_pairs_alternatives_and_conditions_by_their_owners_names():
     assert line.until[0].means == ("ready", "n2")
 
 
-def test_a_name_that_nobody_has_is_refused_with_all_that_there_are():
+def test_unknown_name_is_refused_with_the_available_names():
     with pytest.raises(UsageError, match="'redis9' names no node") as refused:
         lines({"target": "redis9"})
     assert "n1 (shop_redis_1), n2 (shop_redis_2), n3 (shop_primary_1)" in refused.value.way_out

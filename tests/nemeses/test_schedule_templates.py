@@ -2,16 +2,16 @@
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.generators import any_of, clients, cycle, delay, limit
-from splitbrain.harness.generators.simulate import simulate
-from splitbrain.harness.op import INVOKE, OK, Op
-from splitbrain.harness.plane import Mechanism
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.generators import any_of, clients, cycle, delay, limit
+from splitbrain.harness.core.generators.simulate import simulate
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
-from splitbrain.nemeses.schedule.lines import schedule_path, shipped
+from splitbrain.nemeses.schedule.schedule_file import schedule_path, shipped
 from tests.nemeses.schedule_drivers import S
 
-DIRECTED = sorted(set(shipped()) - {"default"})
+HANDWRITTEN = sorted(set(shipped()) - {"default"})
 
 
 def driver(name, nodes=3, seed=7, **changes):
@@ -20,7 +20,7 @@ def driver(name, nodes=3, seed=7, **changes):
     return ScheduleDriver(nemesis=[], schedule=name, seed=seed, **plan)
 
 
-def played(made, facts=(), load=()):
+def simulate_schedule(made, facts=(), load=()):
     """Simulate 60 s and return (seconds, line, fault) for each nemesis invocation. `load` is (number of writes, their interval)."""
     generator = made.generator(0, 60 * S)
 
@@ -40,7 +40,7 @@ def played(made, facts=(), load=()):
 
 @pytest.mark.parametrize("name", sorted(shipped()))
 @pytest.mark.parametrize("nodes", [3, 5])
-def test_each_is_read_and_begins_within_the_first_seconds(name, nodes):
+def test_each_schedule_loads_and_begins_within_seconds(name, nodes):
     made = driver(name, nodes)
     assert len(shipped()[name]) > 30
     starts = [line.at[0] for line in made.lines if line.at]
@@ -48,13 +48,13 @@ def test_each_is_read_and_begins_within_the_first_seconds(name, nodes):
     assert all(line.loose == (name == "default") for line in made.lines)
 
 
-@pytest.mark.parametrize("name", DIRECTED)
-def test_each_strikes_in_a_minute_and_ends_what_it_begins(name):
+@pytest.mark.parametrize("name", HANDWRITTEN)
+def test_each_schedule_injects_within_a_minute_and_alternates_with_heals(name):
     changes = [(t + 0.5, "primary-changed", None) for t in range(60)]
     for seed in range(10):
         made = driver(name, seed=seed)
         instant = {kind for kind, fault in made.faults.items() if getattr(fault, "instant", False)}
-        invocations = played(made, changes, load=(900, 0.05))
+        invocations = simulate_schedule(made, changes, load=(900, 0.05))
         assert [each for each in invocations if each[2] != "heal"], name
         shown = [each for each in invocations if each[2] not in instant]
         open_lines = set()
@@ -63,8 +63,8 @@ def test_each_strikes_in_a_minute_and_ends_what_it_begins(name):
             open_lines ^= {line}
 
 
-def test_amnesia_majority_cuts_writes_loses_and_cuts_again_so_that_the_forgetful_one_decides():
-    shown = played(driver("amnesia-majority"), load=(400, 0.1))
+def test_amnesia_majority_restarts_the_powered_off_node_in_the_new_majority():
+    shown = simulate_schedule(driver("amnesia-majority"), load=(400, 0.1))
     assert [(line, f) for _, line, f in shown[:6]] == [
         (1, "partition"),
         (2, "power"),  # after 40 acknowledged operations
@@ -77,26 +77,26 @@ def test_amnesia_majority_cuts_writes_loses_and_cuts_again_so_that_the_forgetful
     assert [line.target for line in made.lines] == ["one", "one of others of cut", "others of cut and lost"]
 
 
-def test_zombie_leader_goes_on_when_another_has_acknowledged_writes():
-    shown = played(driver("zombie-leader"), [(4.5, "primary-changed", None)], load=(400, 0.05))
+def test_zombie_leader_resumes_after_the_new_primary_acknowledges_writes():
+    shown = simulate_schedule(driver("zombie-leader"), [(4.5, "primary-changed", None)], load=(400, 0.05))
     (paused, _, _), (resumed, _, f) = shown[:2]
     assert (paused, f) == (3.0, "heal") and 5.0 < resumed < 6.5  # 20 writes after the election at 4.5 s
-    shown = played(driver("zombie-leader"))  # nobody says who is primary: two to four T
+    shown = simulate_schedule(driver("zombie-leader"))  # nobody says who is primary: two to four T
     assert 5.0 <= shown[1][0] <= 7.1
 
 
-def test_a_link_flaps_with_a_period_of_the_systems_own():
+def test_flap_period_scales_with_failover_time():
     made = driver("flapping-link", failover_s=2.0)
     periods = [made.lines[0].injection(turn).params["period"] for turn in range(50)]
     assert all(0.4 <= period <= 2.0 for period in periods) and len(set(periods)) > 40
 
 
 def test_a_minority_comes_up_first():
-    ends = {line: at for at, line, f in played(driver("minority-up-first"))[:4] if f == "heal"}
+    ends = {line: at for at, line, f in simulate_schedule(driver("minority-up-first"))[:4] if f == "heal"}
     assert ends[2] + 3 < ends[1]
 
 
-def test_a_kind_that_cannot_be_made_is_said_and_a_name_that_is_not_known_is_refused():
+def test_unsupported_fault_is_reported_and_unknown_schedule_is_refused():
     mechanisms = {"links": Mechanism("links", "nft"), "disk:power": Mechanism("disk:power", works=False, why="w")}
     possible = driver("amnesia-majority").possible(mechanisms)
     assert possible["power"] == {"possible": False, "why": "w"} and possible["partition"]["possible"]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.clusters.local.bubble import why_forbidden
+from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -17,8 +17,8 @@ FAULTS = ["dns", "restart", "rolling"]
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(bool(why_forbidden()), reason=f"no namespaces: {why_forbidden()}")
-def test_each_fault_is_seen_from_outside_and_over_afterwards(tmp_path):
+@pytest.mark.skipif(bool(sandbox_unavailable_reason()), reason=f"no namespaces: {sandbox_unavailable_reason()}")
+def test_each_fault_takes_effect_and_is_healed(tmp_path):
     argv = [sys.executable, "-P", "-m", "testkit.nemeses.tour", "local", str(tmp_path), *FAULTS]
     done = subprocess.run(argv, cwd=TOP, env={**os.environ, "PYTHONPATH": str(TOP)}, capture_output=True, text=True, timeout=150)
     assert done.returncode == 0, done.stderr

@@ -4,16 +4,16 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.errors import LostError, Unsupported
-from splitbrain.harness.fault import View
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.errors import LostError, Unsupported
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.op import Op
 from splitbrain.nemeses.clock import Clock
 from splitbrain.nemeses.kill import Kill
 from splitbrain.nemeses.partition import Partition
 from splitbrain.nemeses.pause import Pause
 from splitbrain.nemeses.restart import Restart
-from splitbrain.nemeses.schedule.parameters import parameters
-from splitbrain.nemeses.schedule.targets import check
+from splitbrain.nemeses.schedule.parameters import parse_parameters
+from splitbrain.nemeses.schedule.node_selectors import check_selector
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 FAULTS = {fault.name: fault for fault in (Partition(), Kill(), Pause(), Restart(), Clock())}
@@ -74,11 +74,11 @@ def worker(plane, primaries=()):
 
 
 def op(f, target="one", index=4, **params):
-    given = parameters(FAULTS[f], params, "a test", failover_s=1.0)
+    given = parse_parameters(FAULTS[f], params, "a test", failover_s=1.0)
     return Op(index, 0, "nemesis:0", "invoke", f, {"line": 0, "target": target, "params": given})
 
 
-async def test_an_injection_and_its_heal_record_whom_how_and_the_proof():
+async def test_injection_and_heal_record_nodes_mechanism_and_evidence():
     plane = Plane()
     made = worker(plane, primaries=["n2"])
     done = await made.invoke(op("partition", "primary", shape="split"))
@@ -95,7 +95,7 @@ async def test_an_injection_and_its_heal_record_whom_how_and_the_proof():
     assert last.type == "ok" and last.value["evidence"]["tokens"]["4"]["exercised"] and plane.calls[-1] == ("heal", True)
 
 
-async def test_what_leaked_is_failed_and_undone_at_once():
+async def test_unverified_fault_fails_and_is_undone_at_once():
     plane = Plane(leaks=True)
     done = await worker(plane).invoke(op("partition", shape="split"))
     assert (done.type, done.value["result"], done.error) == ("fail", "failed", "the probes still got through")
@@ -119,7 +119,7 @@ async def test_a_node_that_is_down_is_left_out_and_named(f):
     assert done.type == "ok" and done.value["evidence"]["left_out"] == ["n2"]
 
 
-async def test_what_cannot_be_made_or_names_nobody_is_skipped_with_the_reason():
+async def test_unsupported_fault_or_empty_selection_is_skipped_with_the_reason():
     done = await worker(Plane(refuses="ptrace is forbidden")).invoke(op("clock"))
     assert (done.type, done.value["result"], done.error) == ("fail", "skipped", "ptrace is forbidden")
     done = await worker(Plane()).invoke(op("kill", "primary"))
@@ -130,7 +130,7 @@ async def test_what_cannot_be_made_or_names_nobody_is_skipped_with_the_reason():
     assert (done.type, done.error) == ("fail", "minority-third of 3 nodes is no node")
 
 
-async def test_a_lost_helper_is_info():
+async def test_lost_agent_gives_an_unknown_outcome():
     done = await worker(Plane(lost=True)).invoke(op("pause"))
     assert (done.type, done.value["result"]) == ("info", "unknown") and "agent is gone" in done.error
 
@@ -162,11 +162,11 @@ async def test_clock_parameters_become_one_change_and_reset_ends_others():
     assert done.type == "ok" and plane.calls[-1] == ("undo", "4")
 
 
-def test_draws_are_made_of_known_shapes_and_targets():
+def test_random_parameters_and_selectors_are_valid():
     for fault in FAULTS.values():
         for seed in range(50):
             target, given = fault.draw(Random(seed), NODES, 1.0)
-            check(target, NODES, "drawn")
-            parameters(fault, given, "drawn", 1.0)
+            check_selector(target, NODES, "drawn")
+            parse_parameters(fault, given, "drawn", 1.0)
             if fault.name == "clock" and given["shape"] == "bump":
                 assert 0.29 < abs(given["offset"]) < 3.01

@@ -5,7 +5,7 @@ It has the methods of quorum_runtime's disk.py. Each file has a current and a sy
 """
 
 
-class Died(Exception):
+class DiskDied(Exception):
     """A file is missing because the disk died before it was created."""
 
 
@@ -38,7 +38,7 @@ class FaultyDisk:
 
     def read(self, name):
         if self.dead and name not in self.files:
-            raise Died(name)
+            raise DiskDied(name)
         return self.files[name].content
 
     def append(self, name, data):
@@ -69,7 +69,7 @@ class FaultyDisk:
 
     def change(self, old, new, file):
         self.pending.append((old, new, file))
-        _change(self.files, old, new, file)
+        _apply_rename(self.files, old, new, file)
 
     def after_kill(self, steps=10**9):
         """Return the disk as it is after the process was killed: Linux still has all unsynced data."""
@@ -82,17 +82,17 @@ class FaultyDisk:
         names = dict(self.durable)
         for change in self.pending:
             if rng.random() < 0.5:
-                _change(names, *change)
-        return FaultyDisk(steps, {name: _left_of(file, rng) for name, file in names.items()})
+                _apply_rename(names, *change)
+        return FaultyDisk(steps, {name: _surviving_file(file, rng) for name, file in names.items()})
 
 
-def _change(names, old, new, file):
+def _apply_rename(names, old, new, file):
     names.pop(old, None)
     if new is not None:
         names[new] = file
 
 
-def _left_of(file, rng):
+def _surviving_file(file, rng):
     whole, synced = file.content, file.synced
     left = whole[: rng.choice([len(synced), len(whole), rng.randint(len(synced), len(whole))])] if whole.startswith(synced) else synced
     return File(left, left)

@@ -14,14 +14,14 @@ import sys
 import time
 from pathlib import Path
 
-from splitbrain.harness import generators as gen
+from splitbrain.harness.core import generators as gen
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.options import read_options
+from splitbrain.harness.core.options import read_options
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.target import Access, Node, declared_options
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 
 
 class LoopbackSite:
@@ -128,7 +128,7 @@ class Lab:
 
     def __init__(self, target_class, site, **options):
         self.site = site
-        self.target = target_class(read_options(declared_options(target_class), options, "target"))
+        self.target = target_class(read_options(get_declared_options(target_class), options, "target"))
         site.target = self.target
         site.nodes = [Node(node.name, node.index, self.target.role(node.index)) for node in site.nodes]
         self.processes = {}
@@ -186,7 +186,7 @@ class Lab:
         self.processes[name].send_signal(number)
 
 
-async def drive(lab, workload_class, folder, seconds, rate=600.0, threads=6, options=None, chaos=None, op_timeout_s=1.0):
+async def run_workload(lab, workload_class, folder, seconds, rate=600.0, threads=6, options=None, chaos=None, op_timeout_s=1.0):
     """Run a workload while the coroutine `chaos` injects faults, then run its final reads. Return the history."""
     names = tuple(node.name for node in lab.site.nodes if lab.target.serves(node))
     workload = workload_class(WorkloadContext(names, threads, "t-", options or {}, "", 7))

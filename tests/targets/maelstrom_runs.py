@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.harness.runs import folder_of, splitbrain
+from tests.harness.runs import find_only_run, splitbrain
 
 TOP = Path(__file__).resolve().parents[2]
 EXAMPLES = TOP / "examples" / "maelstrom"
@@ -17,10 +17,10 @@ NODES = Path(__file__).with_name("nodes")
 def run(store, workload, node, *more):
     """Run `splitbrain maelstrom test`, and return the exit code, the results (stderr if there are none), and the run's folder."""
     done = splitbrain("maelstrom", "test", "-w", workload, "--bin", node, "--store", store, "--seed", 7, "--settle", 3, "--json", *more)
-    return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr, folder_of(store) if done.stdout else None
+    return done.returncode, json.loads(done.stdout) if done.stdout else done.stderr, find_only_run(store) if done.stdout else None
 
 
-def built(name, folder):
+def build_go_program(name, folder):
     """Compile a Go program and return its path. Skip the test if Go is not installed."""
     if shutil.which("go") is None:
         pytest.skip("no Go here")

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 
 import pymysql
 
-from splitbrain.harness.target import Access, Node
-from splitbrain.harness.target_loading import target_options
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.targets.mariadb import Mariadb
 
 GROUP = {
@@ -96,5 +96,5 @@ def attach(monkeypatch, *servers, **options):
     monkeypatch.setattr(pymysql, "Connection", lambda port, **_: Connection(servers[port]))
     nodes = [Node(f"n{index + 1}", index) for index in range(len(servers))]
     site = SimpleNamespace(run_id="f00d", nodes=nodes, endpoint=lambda node, port: ("127.0.0.1", node.index))
-    target = Mariadb(target_options(Mariadb, options))
+    target = Mariadb(read_target_options(Mariadb, options))
     return target, [Access(node, site, target.opt, 5.0) for node in nodes]

@@ -5,8 +5,8 @@ import json
 import time
 from types import SimpleNamespace
 
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import Access, declared_options
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import Access, get_declared_options
 from splitbrain.targets.quorum_runtime.node import Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.serve import Server
@@ -17,7 +17,7 @@ NAMES = ("n1", "n2", "n3")
 PATTERN_PACKAGE = "splitbrain.targets.quorum_store.node"
 
 
-class Line:
+class LineStream:
     """One direction of a connection: each write is read back as a line."""
 
     def __init__(self):
@@ -31,7 +31,7 @@ class Line:
         return await self.lines.get()
 
 
-class Wire:
+class DirectPeer:
     """A peer that is reached by a function call."""
 
     serial, failed = 0, -1.0
@@ -43,21 +43,21 @@ class Wire:
         return json.loads(json.dumps(await self.server.node.as_replica(json.loads(json.dumps(message)))))
 
 
-class Nodes:
+class InMemoryNodes:
     """In-memory nodes with the given target options. `client(node)` returns a client for scripted runs and workloads."""
 
     def __init__(self, folder, count, options):
         self.site = LoopbackSite(folder, count)
-        self.target = self.site.target = QuorumStore(read_options(declared_options(QuorumStore), options, "target"))
+        self.target = self.site.target = QuorumStore(read_options(get_declared_options(QuorumStore), options, "target"))
         configs = {node.name: json.loads(self.target.service(node, self.site).files["node.json"]) for node in self.site.nodes}
         self.servers = {name: Server(config, PATTERN_PACKAGE) for name, config in configs.items()}
         for name, server in self.servers.items():
-            server.node.replicas.peers.update({other: Wire(self.servers[other]) for other in self.servers if other != name})
+            server.node.replicas.peers.update({other: DirectPeer(self.servers[other]) for other in self.servers if other != name})
             server.node.cells.recover()
 
     def client(self, node):
         client = self.target.client(Access(next(n for n in self.site.nodes if n.name == node), self.site, self.target.opt, 10.0, {}))
-        server, answers = self.servers[node], Line()
+        server, answers = self.servers[node], LineStream()
 
         def request(line):
             message = server._message(line, answers)
@@ -72,7 +72,7 @@ class Nodes:
         return client
 
 
-class Link:
+class LossyPeer:
     """A stand-in for Peer that calls the other node directly, and may lose the request or the reply."""
 
     failed = property(lambda self: -1.0, lambda self, when: None)  # never marked as failed, so that it is always tried again
@@ -91,24 +91,24 @@ class Link:
         return json.loads(json.dumps(answer))
 
 
-def cluster(folder, rng, loss=0.1, **options):
+def make_lossy_cluster(folder, rng, loss=0.1, **options):
     """Return three nodes with these options, connected by lossy links."""
-    servers = Nodes(folder, len(NAMES), {"mode": "lww", "fsync": "never", **options}).servers
+    servers = InMemoryNodes(folder, len(NAMES), {"mode": "lww", "fsync": "never", **options}).servers
     nodes = {name: server.node for name, server in servers.items()}
     for name, node in nodes.items():
-        node.replicas.peers.update({other: Link(nodes[other], rng, loss) for other in NAMES if other != name})
+        node.replicas.peers.update({other: LossyPeer(nodes[other], rng, loss) for other in NAMES if other != name})
     return nodes
 
 
-async def asked(node, op, **fields):
+async def call_node(node, op, **fields):
     return await node.client_ops[op]({"op": op, **fields}, time.monotonic() + 0.3)
 
 
-def started_again(nodes):
+def restart_all(nodes):
     """Return the nodes after kill -9 and restart of all: new instances on the same disks."""
     again = {name: Node(node.config, PATTERN_PACKAGE) for name, node in nodes.items()}
     for name, node in again.items():
         node.cells.recover()
-        links = {other: Link(again[other], link.rng, link.loss) for other, link in nodes[name].replicas.peers.items()}
+        links = {other: LossyPeer(again[other], link.rng, link.loss) for other, link in nodes[name].replicas.peers.items()}
         node.replicas.peers.update(links)
     return again

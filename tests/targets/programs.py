@@ -3,11 +3,11 @@
 import sys
 from pathlib import Path
 
-from splitbrain.harness.clusters.reach import at_addresses
-from splitbrain.harness.target import Access
-from splitbrain.targets.program.client import client_for
+from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.program.client import build_client_class
 
-ECHO = """#!{python}
+CLIENT_TEMPLATE = """#!{python}
 import json, os, sys
 for line in sys.stdin:
     request = json.loads(line)
@@ -18,21 +18,21 @@ for line in sys.stdin:
 """
 
 
-def program(folder, more="pass", text=None):
+def write_program(folder, more="pass", text=None):
     path = folder / "client"
-    path.write_text(text if text is not None else ECHO.format(python=sys.executable, more=more))
+    path.write_text(text if text is not None else CLIENT_TEMPLATE.format(python=sys.executable, more=more))
     path.chmod(0o755)
     return str(path)
 
 
-async def opened(path, cls=None):
-    site = at_addresses(["127.0.0.1:7"], {"port": 7})
-    client = (cls or client_for(path))(Access(site.nodes[0], site, site.options, 1.0))
+async def open_client(path, cls=None):
+    site = site_at_addresses(["127.0.0.1:7"], {"port": 7})
+    client = (cls or build_client_class(path))(Access(site.nodes[0], site, site.options, 1.0))
     await client.open()
     return client
 
 
-def processes(path):
+def find_processes(path):
     """Yield the /proc entries of the processes whose command line contains this path."""
     for each in Path("/proc").glob("[0-9]*/cmdline"):
         try:

@@ -7,11 +7,11 @@ import pytest
 LWW = {"mode": "lww", "r": 1, "w": 1}
 
 
-def on(**options):
+def with_options(**options):
     return pytest.mark.parametrize("lab", [{**LWW, **options}], indirect=True)
 
 
-async def held(lab, node, key, want, within_s=10.0):
+async def wait_for_local_value(lab, node, key, want, within_s=10.0):
     """Wait until this node's own data has `want` under the key. Return what it has in the end."""
     client = await lab.client(node, timeout_s=5)
     loop = asyncio.get_running_loop()

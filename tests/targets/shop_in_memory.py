@@ -48,8 +48,8 @@ class Transactions(peer.Peer):
         if self.cut:
             raise peer.Unreachable("cut off")
         sent = asyncio.StreamReader()
-        sent.feed_data(b"".join(map(database.encoded, message["commands"])))
-        replies = [self.database.execute(*await database.decoded(sent)) for _ in message["commands"]]
+        sent.feed_data(b"".join(map(database.encode_command, message["commands"])))
+        replies = [self.database.execute(*await database.read_reply(sent)) for _ in message["commands"]]
         for callback in self.answered:
             callback(message, 0.0)
         return {"replies": replies}

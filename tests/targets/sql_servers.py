@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.errors import Definite
+from splitbrain.harness.core.errors import Definite
 
 
-async def serves_what_workloads_ask_for(lab, overtaken):
+async def check_all_capabilities(lab, overtaken):
     """Exercise every capability, with n1 as the primary and n2 as a replica.
 
     `overtaken` is the expected error of a transaction that writes a value which another one changed after it was read.
@@ -55,7 +55,7 @@ async def serves_what_workloads_ask_for(lab, overtaken):
     with pytest.raises(Definite, match=overtaken):
         await client.transaction(conflicting_body)
     assert await client.read("t-o") == 9  # the connection is still usable
-    await caught_up(lab)
+    await wait_until_caught_up(lab)
     dumped = await client.dump("t-")
     assert dumped == await other.dump("t-") and dumped["t-l"] == [1, 2] == dumped["t-s"] and dumped["t-o"] == 9
     local_reader = lab.target.client(lab.access("n2")._replace(options={**lab.target.opt, "reads": "any"}))
@@ -68,6 +68,6 @@ async def serves_what_workloads_ask_for(lab, overtaken):
         await each.close()
 
 
-async def caught_up(lab):
+async def wait_until_caught_up(lab):
     while await lab.target.in_sync(lab.access("n2")) is not None:
         await asyncio.sleep(0.02)

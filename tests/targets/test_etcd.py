@@ -9,19 +9,19 @@ from types import SimpleNamespace
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
 from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.errors import Compacted, Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import Node, declared_options
+from splitbrain.harness.core.errors import Compacted, Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import Node, get_declared_options
 from splitbrain.targets.etcd import RECIPES, Etcd
-from splitbrain.targets.etcd_client import DEFINITE, PAGE, EtcdClient
+from splitbrain.targets.etcd.client import DEFINITE_ERRORS, PAGE_SIZE, EtcdClient
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
-def programs(version):
+def fetch_programs(version):
     try:
         return local_programs(RECIPES[version], offline=False, say=print)
     except SetupError as error:
@@ -30,7 +30,7 @@ def programs(version):
 
 @contextlib.asynccontextmanager
 async def cluster(folder, version, **options):
-    lab = Lab(Etcd, LoopbackSite(folder, 3, programs(version)), version=version, **options)
+    lab = Lab(Etcd, LoopbackSite(folder, 3, fetch_programs(version)), version=version, **options)
     try:
         lab.start()
         await lab.ready()
@@ -47,7 +47,7 @@ async def lab(tmp_path, request):
         yield lab
 
 
-async def until(ask, limit_s=10.0):
+async def wait_until(ask, limit_s=10.0):
     end = time.monotonic() + limit_s
     while not (answer := await ask()):
         assert time.monotonic() < end, "it never came true"
@@ -71,7 +71,7 @@ async def test_registers_sets_and_transactions(lab):
     assert sorted(wins) == [False, False, True]
 
     assert await one.elements("s") == []
-    await asyncio.gather(*(worker(client, range(i, 60, 3)) for i, client in enumerate(clients)))
+    await asyncio.gather(*(add_elements(client, range(i, 60, 3)) for i, client in enumerate(clients)))
     await one.add("s2", 7)  # a set whose name begins alike
     for client in clients:
         assert sorted(await client.elements("s")) == list(range(60))
@@ -88,16 +88,16 @@ async def test_registers_sets_and_transactions(lab):
     async def arrived():  # a member's local state may lag the quorum's acknowledgement
         return await three.dump("l") == {"l": [1, 2]}
 
-    await until(arrived)
+    await wait_until(arrived)
     assert len(await lab.target.primaries(lab.site)) == 1
 
 
-async def worker(client, numbers):
+async def add_elements(client, numbers):
     for n in numbers:
         await client.add("s", n)
 
 
-async def test_appends_of_all_nodes_at_once_are_all_there_once(lab):
+async def test_concurrent_appends_from_all_nodes_appear_exactly_once(lab):
     clients = [await lab.client(name) for name in ("n1", "n2", "n3")]
     kept = []
 
@@ -112,17 +112,17 @@ async def test_appends_of_all_nodes_at_once_are_all_there_once(lab):
     assert sorted(found) == sorted(kept) and len(kept) > 10
 
 
-async def test_a_set_larger_than_a_page_is_read_whole(tmp_path, monkeypatch):
-    monkeypatch.setattr("splitbrain.targets.etcd_client.PAGE", 7)
+async def test_set_larger_than_a_page_is_read_completely(tmp_path, monkeypatch):
+    monkeypatch.setattr("splitbrain.targets.etcd.client.PAGE_SIZE", 7)
     async with cluster(tmp_path, "3.5.1", unsafe_no_fsync=True) as lab:
         client = await lab.client("n2")
         for n in range(22):
             await client.add("s", n)
         assert sorted(await client.elements("s")) == list(range(22)) and len(await client.dump()) == 22
-    assert PAGE > 1000
+    assert PAGE_SIZE > 1000
 
 
-async def test_kill_of_the_leader_is_outlived_and_what_was_acked_stays(lab):
+async def test_acknowledged_writes_survive_leader_kill(lab):
     [leader] = await lab.target.primaries(lab.site)
     others = [node.name for node in lab.site.nodes if node.name != leader]
     client, other = await lab.client(leader), await lab.client(others[0])
@@ -138,7 +138,7 @@ async def test_kill_of_the_leader_is_outlived_and_what_was_acked_stays(lab):
     async def elected():
         return [name for name in await lab.target.primaries(lab.site) if name != leader]
 
-    assert (await until(elected))[0] in others
+    assert (await wait_until(elected))[0] in others
     await lab.ready(*others)
     assert await other.read("k") == 1
     await other.write("k", 3)
@@ -147,7 +147,7 @@ async def test_kill_of_the_leader_is_outlived_and_what_was_acked_stays(lab):
     assert await client.read("k") == 3  # the same client: it connects anew
 
 
-async def test_a_paused_member_is_indefinite_and_a_quorum_lost_too(lab):
+async def test_paused_member_and_lost_quorum_give_indefinite_errors(lab):
     for name in ("n1", "n2", "n3"):
         await (await lab.client(name)).write("k", 1)
         assert await (await lab.client(name)).read("k") == 1  # now this member has it too
@@ -177,13 +177,13 @@ async def test_serializable_reads_are_stale_where_linearizable_ones_fail(tmp_pat
         async def arrived():
             return await client.read("k") == 1
 
-        await until(arrived)
+        await wait_until(arrived)
         lab.kill(*(node.name for node in lab.site.nodes if node.name != left))
         assert await client.read("k") == 1 and await client.txn([["r", "k", None]]) == [["r", "k", 1]]
         assert await lab.target.ready(lab.access(left, 0.3)) is not None  # ready means linearizable
 
 
-UNKNOWN = (
+INDEFINITE_MESSAGES = (
     "etcdserver: request timed out",
     "etcdserver: request timed out, possibly due to previous leader failure",
     "etcdserver: leader changed",
@@ -192,11 +192,11 @@ UNKNOWN = (
     "context deadline exceeded",
     "something new",
 )
-ANSWERS = dict.fromkeys(DEFINITE, Definite) | dict.fromkeys(UNKNOWN, Indefinite)
+ERROR_CLASSES = dict.fromkeys(DEFINITE_ERRORS, Definite) | dict.fromkeys(INDEFINITE_MESSAGES, Indefinite)
 
 
-@pytest.mark.parametrize("said", sorted(ANSWERS))
-async def test_what_each_error_proves(said):
+@pytest.mark.parametrize("said", sorted(ERROR_CLASSES))
+async def test_errors_are_classified_as_definite_or_indefinite(said):
     access = SimpleNamespace(node=Node("n1", 0), options={"reads": "linearizable"}, endpoint=lambda port: ("", port), timeout_s=1.0)
     client = EtcdClient(access)
 
@@ -204,7 +204,7 @@ async def test_what_each_error_proves(said):
         return 503, {"error": said, "code": 14}
 
     client.http = SimpleNamespace(post=post)
-    with pytest.raises(ANSWERS[said], match=said.split(" (")[0]):
+    with pytest.raises(ERROR_CLASSES[said], match=said.split(" (")[0]):
         await client.write("k", 1)
 
 
@@ -212,14 +212,14 @@ def test_capabilities_and_options(tmp_path):
     for capability in (Register, CasRegister, Transactions, Set, Replica):
         assert not missing(EtcdClient, capability)
     with pytest.raises(UsageError, match=r"3\.4\.23\|3\.5\.1"):
-        read_options(declared_options(Etcd), {"version": "9"}, "target etcd")
+        read_options(get_declared_options(Etcd), {"version": "9"}, "target etcd")
     for fsync in (True, False):
-        target = Etcd(read_options(declared_options(Etcd), {"unsafe_no_fsync": str(fsync)}, "target etcd"))
+        target = Etcd(read_options(get_declared_options(Etcd), {"unsafe_no_fsync": str(fsync)}, "target etcd"))
         site = LoopbackSite(tmp_path, 3, {"etcd": "etcd"})
         assert ("--unsafe-no-fsync=true" in target.service(site.nodes[0], site).argv) is fsync
 
 
-async def test_one_that_runs_already_is_asked_logged_in_to_and_tidied_up(tmp_path):
+async def test_attached_cluster_is_inspected_authenticated_and_cleaned_up(tmp_path):
     async with cluster(tmp_path, "3.4.23") as lab:
         client = await lab.client("n1")
         await client.write("theirs", 1)
@@ -271,7 +271,7 @@ async def test_only_fencing_stops_a_holder_whose_lease_ends_between_its_read_and
         one, two = await lab.client("n1"), await lab.client("n2")
 
         async def slow_read(key):
-            await until(lambda: two.lease("l"))
+            await wait_until(lambda: two.lease("l"))
             assert [await two.use("l"), await two.use("l")] == [1, 2]
 
         one.read = slow_read
@@ -281,7 +281,7 @@ async def test_only_fencing_stops_a_holder_whose_lease_ends_between_its_read_and
         assert await two.read("l/number") == (2 if fencing else 1) and not await one.holds("l")
 
 
-async def test_a_watch_gives_the_changes_below_its_prefix_after_its_revision(lab):
+async def test_watch_delivers_changes_under_prefix_after_revision(lab):
     one, two = await lab.client("n1"), await lab.client("n2")
     first = (await one.put("w/a", 1)).ext["revision"]
     await one.put("w/a", "ü" * 9000)
@@ -300,7 +300,7 @@ async def test_a_watch_gives_the_changes_below_its_prefix_after_its_revision(lab
     assert await two.read("x") == 0
 
 
-async def test_a_watch_of_compacted_changes_says_where_one_can_start(lab):
+async def test_watch_of_compacted_revision_reports_where_to_resume(lab):
     one = await lab.client("n1")
     revisions = [(await one.put("c/a", value)).ext["revision"] for value in range(3)]
     await one.call("kv/compaction", {"revision": revisions[2], "physical": True})
@@ -311,7 +311,7 @@ async def test_a_watch_of_compacted_changes_says_where_one_can_start(lab):
 
 
 @pytest.mark.parametrize("progress", ["periodic", "requested"])
-async def test_a_watch_among_others_gets_its_own_changes_and_marks(tmp_path, progress):
+async def test_multiplexed_watch_gets_only_its_own_events_and_progress(tmp_path, progress):
     async with cluster(tmp_path, "3.4.23", progress=progress, multiplexed=300) as lab:
         one, events = await lab.client("n1"), []
         revision = (await one.put("m/a", 1)).ext["revision"]

@@ -7,27 +7,27 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import Definite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import declared_options
+from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.node import account, kind_snapshot, snapshots
-from splitbrain.targets.quorum_store.patterns import configured
+from splitbrain.targets.quorum_store.patterns import pattern_config
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.nodes_in_memory import NAMES, asked, cluster, started_again
+from tests.targets.nodes_in_memory import NAMES, call_node, make_lossy_cluster, restart_all
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
-async def deposits(nodes, rng, writer, count=12):
+async def append_deposits(nodes, rng, writer, count=12):
     """Append events as one client, retrying each until it is acknowledged. Return [(id, version)]."""
     acknowledged, version = [], 0
     for number in range(count):
         event = {"amount": 1, "id": f"{writer}-{number}"}
         while True:
             try:
-                answer = await asked(nodes[rng.choice(NAMES)], "append", name="a", event=event, expected=version)
+                answer = await call_node(nodes[rng.choice(NAMES)], "append", name="a", event=event, expected=version)
             except Failure:
                 continue
             version = answer["version"]
@@ -37,21 +37,21 @@ async def deposits(nodes, rng, writer, count=12):
     return acknowledged
 
 
-async def after_deposits(folder, seed, **options):
+async def run_concurrent_deposits(folder, seed, **options):
     """Let four clients append concurrently. Return the acknowledged events, and the log as each node reports it."""
     rng = random.Random(seed)
-    nodes = cluster(folder, rng, **options)
-    by_writer = await asyncio.gather(*(deposits(nodes, rng, writer) for writer in range(4)))
+    nodes = make_lossy_cluster(folder, rng, **options)
+    by_writer = await asyncio.gather(*(append_deposits(nodes, rng, writer) for writer in range(4)))
     for node in nodes.values():
         for link in node.replicas.peers.values():
             link.loss = 0.0
     acknowledged = [one for of_writer in by_writer for one in of_writer]
-    return acknowledged, [[event["id"] for event in await asked(node, "events", name="a")] for node in nodes.values()]
+    return acknowledged, [[event["id"] for event in await call_node(node, "events", name="a")] for node in nodes.values()]
 
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_an_acknowledged_event_is_in_every_log_once_and_at_its_version(tmp_path, seed):
-    acknowledged, logs = await after_deposits(tmp_path, seed, events="consensus", retries="keyed", snapshots=3)
+    acknowledged, logs = await run_concurrent_deposits(tmp_path, seed, events="consensus", retries="keyed", snapshots=3)
     assert len(acknowledged) == 48
     assert logs[0] == logs[1] == logs[2]
     assert sorted(logs[0]) == sorted(event for event, _ in acknowledged)
@@ -59,23 +59,23 @@ async def test_an_acknowledged_event_is_in_every_log_once_and_at_its_version(tmp
 
 
 @pytest.mark.parametrize(("retries", "left"), [("blind", ["x", "x"]), ("keyed", ["x"])])
-async def test_an_append_whose_answer_was_lost_is_sent_again(tmp_path, retries, left):
-    nodes = cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", retries=retries)
+async def test_retry_after_lost_answer_duplicates_event_unless_keyed(tmp_path, retries, left):
+    nodes = make_lossy_cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", retries=retries)
     first = nodes["n1"].ring.order("a")[0]
     node = next(node for name, node in nodes.items() if name != first)
     node.replicas.peers[first].answers_lost = 1
     event = {"name": "a", "event": {"amount": 1, "id": "x"}}
     with pytest.raises(Failure, match="may still take effect"):
-        await asked(node, "append", **event, expected=0)
-    answer = await asked(node, "append", **event, expected=0)
+        await call_node(node, "append", **event, expected=0)
+    answer = await call_node(node, "append", **event, expected=0)
     assert answer == {"appended": retries == "keyed", "version": 1}
     if not answer["appended"]:  # the client only learns that the version has moved on
-        assert (await asked(node, "append", **event, expected=1))["appended"]
-    assert [event["id"] for event in await asked(node, "events", name="a")] == left
+        assert (await call_node(node, "append", **event, expected=1))["appended"]
+    assert [event["id"] for event in await call_node(node, "events", name="a")] == left
 
 
-async def test_look_then_write_loses_events(tmp_path):
-    acknowledged, logs = await after_deposits(tmp_path, 1, events="naive", retries="keyed")
+async def test_naive_read_then_write_loses_events(tmp_path):
+    acknowledged, logs = await run_concurrent_deposits(tmp_path, 1, events="naive", retries="keyed")
     assert {event for event, _ in acknowledged} > set(logs[0])
 
 
@@ -95,34 +95,34 @@ def test_a_snapshot_never_changes_the_answer():
 
 
 @pytest.mark.parametrize("flaw", ["none", "version"])
-async def test_a_snapshot_whose_version_is_looked_up_later_leaves_events_out(tmp_path, flaw):
-    nodes = cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", snapshots=1, snapshot_flaw=flaw)
+async def test_snapshot_with_late_version_lookup_omits_events(tmp_path, flaw):
+    nodes = make_lossy_cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", snapshots=1, snapshot_flaw=flaw)
     for version in range(10):  # each read keeps a snapshot, while the next event is appended
-        assert (await asked(nodes["n1"], "append", name="a", event={"amount": 1}, expected=version))["appended"]
-        await asked(nodes["n2"], "state", name="a")
-    balance = (await asked(nodes["n2"], "state", name="a"))["balance"]
+        assert (await call_node(nodes["n1"], "append", name="a", event={"amount": 1}, expected=version))["appended"]
+        await call_node(nodes["n2"], "state", name="a")
+    balance = (await call_node(nodes["n2"], "state", name="a"))["balance"]
     assert balance == 10 if flaw == "none" else balance < 10
 
 
-async def test_a_projection_lags_and_who_says_what_it_knows_waits_for_it(tmp_path):
-    nodes = cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", projections="wait")
+async def test_projection_lags_and_read_with_minimum_version_waits(tmp_path):
+    nodes = make_lossy_cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", projections="wait")
     for amount in (5, 7):
-        answer = await asked(nodes["n1"], "append", name="a", event={"amount": amount}, expected=amount // 6)
+        answer = await call_node(nodes["n1"], "append", name="a", event={"amount": amount}, expected=amount // 6)
     assert answer == {"appended": True, "version": 2}
-    assert await asked(nodes["n3"], "projection", name="a") == {"version": 0, "balance": 0}
+    assert await call_node(nodes["n3"], "projection", name="a") == {"version": 0, "balance": 0}
     with pytest.raises(Failure, match="at version 0, not yet at 2") as refused:
-        await asked(nodes["n3"], "projection", name="a", at_least=2)
+        await call_node(nodes["n3"], "projection", name="a", at_least=2)
     assert refused.value.definite
-    reading = asyncio.ensure_future(asked(nodes["n3"], "projection", name="a", at_least=2))
+    reading = asyncio.ensure_future(call_node(nodes["n3"], "projection", name="a", at_least=2))
     following = asyncio.ensure_future(nodes["n3"].projection.follow())
     assert await reading == {"version": 2, "balance": 12}
     following.cancel()
 
 
 async def test_an_acknowledged_event_is_in_a_read_model_after_kill_9_of_all(tmp_path):
-    nodes = cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", projections="wait")
-    assert (await asked(nodes["n1"], "append", name="a", event={"amount": 5}, expected=0))["appended"]
-    assert await asked(started_again(nodes)["n1"], "projection", name="a") == {"version": 1, "balance": 5}
+    nodes = make_lossy_cluster(tmp_path, random.Random(1), loss=0.0, events="consensus", projections="wait")
+    assert (await call_node(nodes["n1"], "append", name="a", event={"amount": 5}, expected=0))["appended"]
+    assert await call_node(restart_all(nodes)["n1"], "projection", name="a") == {"version": 1, "balance": 5}
 
 
 @pytest.mark.parametrize(
@@ -143,19 +143,19 @@ async def test_an_acknowledged_event_is_in_a_read_model_after_kill_9_of_all(tmp_
         ("projection", {"name": "a", "at_least": True}, "a version is"),
     ],
 )
-async def test_what_is_no_event_is_refused_with_a_line_in_the_log(tmp_path, capsys, op, fields, says):
-    node = cluster(tmp_path, random.Random(1), events="consensus", projections="wait", retries="keyed")["n1"]
+async def test_invalid_request_is_refused_and_logged(tmp_path, capsys, op, fields, says):
+    node = make_lossy_cluster(tmp_path, random.Random(1), events="consensus", projections="wait", retries="keyed")["n1"]
     with pytest.raises(Failure, match=says) as refused:
-        await asked(node, op, **fields)
+        await call_node(node, op, **fields)
     assert refused.value.definite
     assert says in capsys.readouterr().err
 
 
-async def test_no_message_however_wrong_stops_a_node(tmp_path):
+async def test_malformed_messages_do_not_stop_node(tmp_path):
     rng = random.Random(7)
-    nodes = cluster(tmp_path, rng, loss=0.0, events="consensus", projections="wait", retries="keyed", snapshots=1)
+    nodes = make_lossy_cluster(tmp_path, rng, loss=0.0, events="consensus", projections="wait", retries="keyed", snapshots=1)
     node = nodes["n1"]
-    assert (await asked(node, "append", name="a", event={"amount": 1}, expected=0))["appended"]
+    assert (await call_node(node, "append", name="a", event={"amount": 1}, expected=0))["appended"]
     ballot = [1 << 70, "n1", 1, 1]
     values = [
         None,
@@ -192,14 +192,14 @@ async def test_no_message_however_wrong_stops_a_node(tmp_path):
         except Exception:  # as serve.py does: an error reply
             refused += 1
     assert 1000 < refused < 3000
-    assert await asked(node, "state", name="a") == {"version": 1, "balance": 1}
-    assert (await asked(node, "append", name="a", event={"amount": 1}, expected=1))["appended"]
+    assert await call_node(node, "state", name="a") == {"version": 1, "balance": 1}
+    assert (await call_node(node, "append", name="a", event={"amount": 1}, expected=1))["appended"]
 
 
-async def test_a_version_that_is_not_there_yet_is_a_late_append_and_an_unknown_account_is_empty(tmp_path):
-    node = cluster(tmp_path, random.Random(1), loss=0.0, events="consensus")["n1"]
-    assert await asked(node, "append", name="a", event={"amount": 1}, expected=5) == {"appended": False, "version": 0}
-    assert await asked(node, "state", name="a") == {"version": 0, "balance": 0}
+async def test_append_at_future_version_is_rejected_and_unknown_account_is_empty(tmp_path):
+    node = make_lossy_cluster(tmp_path, random.Random(1), loss=0.0, events="consensus")["n1"]
+    assert await call_node(node, "append", name="a", event={"amount": 1}, expected=5) == {"appended": False, "version": 0}
+    assert await call_node(node, "state", name="a") == {"version": 0, "balance": 0}
 
 
 async def test_accounts_survive_kill_9_of_all_with_segments(tmp_path):
@@ -236,6 +236,6 @@ async def test_accounts_survive_kill_9_of_all_with_segments(tmp_path):
         ({"compaction": "off", "compaction_flaw": "order"}, "needs a compaction"),
     ],
 )
-def test_options_that_do_not_fit_are_refused(given, says):
+def test_incompatible_options_are_refused(given, says):
     with pytest.raises(UsageError, match=says):
-        configured(read_options(declared_options(QuorumStore), {"mode": "lww", **given}, "target quorum_store"))
+        pattern_config(read_options(get_declared_options(QuorumStore), {"mode": "lww", **given}, "target quorum_store"))

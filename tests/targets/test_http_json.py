@@ -5,7 +5,7 @@ import contextlib
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.http_json import JsonConnection
 
 
@@ -44,15 +44,15 @@ async def serving(*answers, timeout_s=1.0):
         listening.close()
 
 
-def sized(body, more=b""):
+def sized_response(body, more=b""):
     return b"HTTP/1.1 200 OK\r\n" + more + b"content-LENGTH: %d\r\n\r\n%s" % (len(body), body)
 
 
 CHUNKED = b'HTTP/1.1 503 Busy\r\nTransfer-Encoding: chunked\r\n\r\n4\r\n{"a"\r\n3;x=1\r\n:1}\r\n0\r\nTrailer: 1\r\n\r\n'
 
 
-async def test_answers_of_every_form_over_one_connection():
-    async with serving(sized(b'{"a": 1}'), CHUNKED, sized(b""), sized(b"[]")) as (server, client):
+async def test_sized_chunked_and_empty_responses_share_one_connection():
+    async with serving(sized_response(b'{"a": 1}'), CHUNKED, sized_response(b""), sized_response(b"[]")) as (server, client):
         assert await client.post("/x", {"k": "ü"}) == (200, {"a": 1})
         assert await client.post("/y", []) == (503, {"a": 1})
         assert await client.post("/z", None) == (200, None)
@@ -61,32 +61,32 @@ async def test_answers_of_every_form_over_one_connection():
         assert server.requests[0] == (b"POST /x HTTP/1.1", '{"k":"ü"}'.encode())
 
 
-async def test_a_connection_that_the_server_closed_is_opened_anew():
-    async with serving(sized(b"1", b"Connection: close\r\n"), b"HTTP/1.1 200 close\r\n\r\n2", sized(b"3")) as (server, client):
+async def test_connection_closed_by_server_is_reopened():
+    async with serving(sized_response(b"1", b"Connection: close\r\n"), b"HTTP/1.1 200 close\r\n\r\n2", sized_response(b"3")) as (server, client):
         assert [await client.post("/", 0) for _ in range(3)] == [(200, 1), (200, 2), (200, 3)]
         assert server.connections == 3
 
 
-NO_ANSWERS = (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{", b"nonsense\r\n\r\n", sized(b"{]"), b"", b"HTTP/1.1 200 O")
+MALFORMED_RESPONSES = (b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n{", b"nonsense\r\n\r\n", sized_response(b"{]"), b"", b"HTTP/1.1 200 O")
 
 
-@pytest.mark.parametrize("answer", NO_ANSWERS)
-async def test_what_comes_after_the_request_was_sent_proves_nothing(answer):
+@pytest.mark.parametrize("answer", MALFORMED_RESPONSES)
+async def test_malformed_response_is_indefinite(answer):
     async with serving(answer) as (_, client):
         with pytest.raises(Indefinite, match="sent, then"):
             await client.post("/", 0)
 
 
-async def test_silence_is_indefinite_and_a_late_answer_is_never_taken_for_another():
-    async with serving(None, sized(b"2"), timeout_s=0.1) as (server, client):
+async def test_timeout_is_indefinite_and_late_response_is_discarded():
+    async with serving(None, sized_response(b"2"), timeout_s=0.1) as (server, client):
         with pytest.raises(Indefinite, match="no answer in time"):
             await client.post("/", 1)
         assert await client.post("/", 2) == (200, 2)
         assert server.connections == 2
 
 
-async def test_a_cancelled_call_leaves_no_answer_behind():
-    async with serving(None, sized(b"2")) as (server, client):
+async def test_response_of_cancelled_call_is_discarded():
+    async with serving(None, sized_response(b"2")) as (server, client):
         task = asyncio.ensure_future(client.post("/", 1))
         while not server.requests:
             await asyncio.sleep(0.001)
@@ -96,7 +96,7 @@ async def test_a_cancelled_call_leaves_no_answer_behind():
         assert await client.post("/", 2) == (200, 2)
 
 
-async def test_refused_stays_what_it_is_and_was_not_sent(monkeypatch):
+async def test_failed_connection_is_refused_or_definite(monkeypatch):
     async with serving() as (_, client):
         pass
     with pytest.raises(ConnectionRefusedError):
@@ -110,7 +110,7 @@ async def test_refused_stays_what_it_is_and_was_not_sent(monkeypatch):
         await JsonConnection("127.0.0.1", 1, 0.2).open()
 
 
-async def test_a_server_that_begins_to_answer_while_we_connect_is_reached_at_once(monkeypatch):
+async def test_connect_is_retried_early_after_lost_syn(monkeypatch):
     tried = []
     real = asyncio.open_connection
 
@@ -120,8 +120,8 @@ async def test_a_server_that_begins_to_answer_while_we_connect_is_reached_at_onc
             await asyncio.sleep(60)  # as a SYN that nobody answers
         return await real(*args, **kwargs)
 
-    async with serving(sized(b"1"), timeout_s=2.0) as (_, client):
-        monkeypatch.setattr("splitbrain.targets.http_json.FIRST_TRIES_S", (0.02, 0.02))
+    async with serving(sized_response(b"1"), timeout_s=2.0) as (_, client):
+        monkeypatch.setattr("splitbrain.targets.http_json.EARLY_CONNECT_TIMEOUTS_S", (0.02, 0.02))
         monkeypatch.setattr("asyncio.open_connection", lost_at_first)
         assert await client.post("/", 0) == (200, 1)
         assert len(tried) == 3

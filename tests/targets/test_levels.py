@@ -3,25 +3,25 @@
 import msgspec
 import pytest
 
-from splitbrain.harness.registry import find, names
-from splitbrain.harness.setup import make_target
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.plan import Plan
 from tests.harness.runs import splitbrain
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-LEVELS = [(name, level) for name in names("targets") for level in find("targets", name).levels]
+LEVELS = [(name, level) for name in list_registered("targets") for level in find("targets", name).levels]
 
 
 @pytest.mark.parametrize(("target", "level"), LEVELS)
-def test_each_level_is_a_setting_of_its_own_that_the_target_takes(target, level):
+def test_each_level_is_a_distinct_valid_setting(target, level):
     levels = find("targets", target).levels
     made = make_target(Plan(target, target_options=dict(levels[level])))
     assert made.client_class()
     assert sum(options == levels[level] for options in levels.values()) == 1
 
 
-def test_quorum_store_says_what_its_levels_wait_for():
+def test_quorum_store_reports_quorum_sizes_of_its_levels():
     def quorum(nodes, **options):
         return make_target(Plan("quorum_store", target_options=options)).quorum(nodes)
 
@@ -31,7 +31,7 @@ def test_quorum_store_says_what_its_levels_wait_for():
     assert quorum(3, mode="lww", read_level="LOCAL") is quorum(3, mode="abd") is None
 
 
-def test_a_level_is_measured_from_the_command_to_the_page(tmp_path):
+def test_pacelc_measures_a_level_and_writes_its_page(tmp_path):
     short = ("--time-limit", 8, "-o", "T=0.1")  # it elects nobody
     done = splitbrain("pacelc", "quorum_store", "--levels", "one-one", *short, "--seed", 3, "--store", tmp_path, "--json")
     assert done.returncode == 0, done.stderr

@@ -10,17 +10,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.systems.facts import Container, Survey
-from splitbrain.harness.target import Access
-from splitbrain.targets import etcd_attached
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.containers import Container, Survey
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.etcd import attached
 from splitbrain.targets.nats.logs import Logs
 from splitbrain.targets.nats.queues import Queues
-from splitbrain.targets.nats.survey import list_version_warnings
-from splitbrain.targets.rabbitmq import survey as rabbitmq_survey
+from splitbrain.targets.nats.preflight import list_version_warnings
+from splitbrain.targets.rabbitmq import preflight as rabbitmq_survey
 from splitbrain.targets.redis import Redis
-from splitbrain.targets.redis.places import ask, fields
-from tests.targets.tls_servers import NODE, make_site, make_target, real_server, refusal, write_and_read
+from splitbrain.targets.redis.topology import ask, parse_info
+from tests.targets.tls_servers import NODE, make_site, make_target, real_server, get_refusal, write_and_read
 
 MIB = 1 << 20
 
@@ -36,7 +36,7 @@ async def redis_server(folder):
 async def fill_cache(command, free):
     """Write the owner's keys, then set a memory limit that leaves `free` bytes."""
     await command("EVAL", "for n = 1, 4000 do redis.call('SET', 'cart:' .. n, string.rep('x', 500)) end", 0)
-    used = int(fields(await command("INFO", "memory"))["used_memory"])
+    used = int(parse_info(await command("INFO", "memory"))["used_memory"])
     await command("CONFIG", "SET", "maxmemory", used + free, "maxmemory-policy", "allkeys-lfu")
 
 
@@ -50,7 +50,7 @@ async def write_until_refused(target, site, count):
 
 
 @pytest.mark.cluster
-async def test_a_full_cache_is_refused_unless_eviction_is_accepted_and_then_it_is_named(tmp_path):
+async def test_full_cache_is_refused_unless_eviction_is_accepted(tmp_path):
     async with redis_server(tmp_path) as (site, command):
         await fill_cache(command, 300_000)
         found = await make_target("redis").survey(site)
@@ -65,25 +65,25 @@ async def test_a_full_cache_is_refused_unless_eviction_is_accepted_and_then_it_i
 
 
 @pytest.mark.cluster
-async def test_writes_stop_before_a_cache_with_room_begins_to_evict(tmp_path):
+async def test_writes_stop_before_cache_evicts(tmp_path):
     async with redis_server(tmp_path) as (site, command):
         await fill_cache(command, 2 * MIB)
         with pytest.raises(Definite, match="would evict"):
             await write_until_refused(make_target("redis"), site, 3000)
-        assert fields(await command("INFO", "stats"))["evicted_keys"] == "0" and await command("EXISTS", "splitbrain:r1-100")
+        assert parse_info(await command("INFO", "stats"))["evicted_keys"] == "0" and await command("EXISTS", "splitbrain:r1-100")
 
 
 @pytest.mark.cluster
-async def test_an_acl_user_is_told_what_it_lacks_and_the_hint_works(tmp_path):
+async def test_missing_acl_permission_is_reported_with_working_hint(tmp_path):
     async with redis_server(tmp_path) as (site, command):
         await command("ACL", "SETUSER", "shop", "on", ">pw", "~*", "+@all", "-@dangerous")
-        assert "-o user=NAME" in (await refusal("redis", site, user="shop", password="wrong")).way_out
-        error = await refusal("redis", site, user="shop", password="pw")
+        assert "-o user=NAME" in (await get_refusal("redis", site, user="shop", password="wrong")).way_out
+        error = await get_refusal("redis", site, user="shop", password="pw")
         assert "user shop run INFO" in error.seen and "-o user=NAME" in error.way_out
         await command(*error.way_out.partition("redis-cli: ")[2].split())
         await write_and_read("redis", site, user="shop", password="pw")
         await command("ACL", "SETUSER", "shop", "-unlink")
-        assert "refuses UNLINK" in (await refusal("redis", site, user="shop", password="pw")).seen
+        assert "refuses UNLINK" in (await get_refusal("redis", site, user="shop", password="pw")).seen
 
 
 @pytest.mark.cluster
@@ -113,7 +113,7 @@ def test_the_acl_user_is_taken_from_the_container(command, env, user):
 
 
 @pytest.mark.cluster
-async def test_a_nats_accounts_limits_are_named(tmp_path):
+async def test_nats_account_limits_are_reported(tmp_path):
     limits = {"roomy": {"max_file": 64 * MIB}, "strict": {"max_file": 64 * MIB, "max_bytes_required": True}, "none": "disabled"}
     accounts = {name: {"jetstream": each, "users": [{"user": name, "password": "pw"}]} for name, each in limits.items()}
     (tmp_path / "nats.conf").write_text(json.dumps({"jetstream": {"store_dir": str(tmp_path)}, "accounts": accounts}))
@@ -122,7 +122,7 @@ async def test_a_nats_accounts_limits_are_named(tmp_path):
         assert "64.0 of 64.0 MiB left" in (await make_target("nats", user="roomy", password="pw").preflight(site))[0]
         with pytest.raises(UsageError, match="requires max_bytes"):
             await make_target("nats", user="strict", password="pw").preflight(site)
-        assert "-o user=NAME" in (await refusal("nats", site, user="none", password="pw")).way_out
+        assert "-o user=NAME" in (await get_refusal("nats", site, user="none", password="pw")).way_out
 
 
 @pytest.mark.parametrize(
@@ -150,7 +150,7 @@ async def test_a_nats_poll_that_fails_after_it_consumed_messages_is_indeterminat
             await client.poll()
 
 
-async def test_a_nats_queue_is_not_empty_if_a_value_came_in_behind_the_mark(monkeypatch):
+async def test_nats_queue_is_not_empty_if_value_arrives_behind_marker(monkeypatch):
     client = Queues(Access(NODE, make_site(1), make_target("nats").opt, 60.0, {}))
     stored = [(5, b'{"mark": true}'), (6, b"46")]
     messages = [SimpleNamespace(reply="ack", data=data, metadata=SimpleNamespace(sequence=SimpleNamespace(stream=n))) for n, data in stored]
@@ -171,7 +171,7 @@ async def test_a_nats_queue_is_not_empty_if_a_value_came_in_behind_the_mark(monk
         (1024, ["memberID:7 alarm:NOSPACE "], "trouble", "alarm:NOSPACE"),
     ],
 )
-async def test_etcds_quota_and_alarms_are_named(size, errors, field, says, monkeypatch):
+async def test_etcd_quota_and_alarms_are_reported(size, errors, field, says, monkeypatch):
     status = {"header": {"cluster_id": "1", "member_id": "7"}, "leader": "7", "version": "3.5.9", "dbSize": size * MIB, "errors": errors}
     paths = []
 
@@ -181,7 +181,7 @@ async def test_etcds_quota_and_alarms_are_named(size, errors, field, says, monke
 
     monkeypatch.setattr("splitbrain.targets.http_json.JsonConnection.exchange", exchange)
     monkeypatch.setattr("splitbrain.targets.http_json.JsonConnection.open", lambda self: asyncio.sleep(0))
-    found = await etcd_attached.survey(make_site(1), make_target("etcd").opt)
+    found = await attached.inspect_etcd(make_site(1), make_target("etcd").opt)
     assert says in "".join(getattr(found, field)) and bool(says) == bool(found.warnings or found.unsafe or found.trouble)
     assert ("/v3/kv/txn" in paths) == (field == "warnings")  # near the quota even the permission check could raise the alarm
 
@@ -202,12 +202,12 @@ def policy(definition, pattern=".*", priority=0, vhost="/"):
         ({}, [policy({"max-length": 500}), policy({"queue-version": 2}, priority=5)], "unsafe", ""),
     ],
 )
-async def test_rabbitmqs_alarms_and_dropping_policies_are_named(member, policies, field, says, monkeypatch):
+async def test_rabbitmq_alarms_and_dropping_policies_are_reported(member, policies, field, says, monkeypatch):
     async def managed(nodes, site, options, path):
         members = [{"name": "rabbit@a", "running": True, **member}]
         return [members if path.startswith("/api/nodes") else policies if path == "/api/policies" else []]
 
-    monkeypatch.setattr(rabbitmq_survey, "_managed", managed)
-    monkeypatch.setattr(rabbitmq_survey, "_server", lambda *arguments: asyncio.sleep(0, {"version": "4.2.5"}))
+    monkeypatch.setattr(rabbitmq_survey, "_query_management_api", managed)
+    monkeypatch.setattr(rabbitmq_survey, "_inspect_server", lambda *arguments: asyncio.sleep(0, {"version": "4.2.5"}))
     found: Survey = await make_target("rabbitmq").survey(make_site(1))
     assert says in "".join(getattr(found, field)) and bool(says) == bool(found.warnings or found.unsafe or found.trouble)

@@ -4,10 +4,10 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.messages.journal import read_messages
+from splitbrain.harness.store.messages import read_messages
 from splitbrain.targets.maelstrom.topology import TOPOLOGIES, neighbours
 from tests.harness.runs import splitbrain
-from tests.targets.maelstrom_runs import EXAMPLES, NODES, TOP, built, run
+from tests.targets.maelstrom_runs import EXAMPLES, NODES, TOP, build_go_program, run
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -57,8 +57,8 @@ def test_a_naive_broadcast_loses_messages_in_a_partition_and_a_careful_one_does_
         ("txn-rw-register", NODES / "txn.py", "wrong", ""),
     ],
 )
-def test_each_workload_finds_the_wrong_node_alone(workload, node, wrong, found, tmp_path):
-    program = built(node, tmp_path) if node.suffix == ".go" else node
+def test_each_workload_passes_correct_node_and_catches_faulty_one(workload, node, wrong, found, tmp_path):
+    program = build_go_program(node, tmp_path) if node.suffix == ".go" else node
     quick = ["--node-count", 3, "--time-limit", 4, "--rate", 100]
     code, results, _ = run(tmp_path / "right", workload, program, *quick)
     assert (code, results["valid"]) == (0, True), results["reason"]
@@ -68,7 +68,7 @@ def test_each_workload_finds_the_wrong_node_alone(workload, node, wrong, found, 
 
 @pytest.mark.slow
 @pytest.mark.long
-def test_every_command_of_the_page_does_what_it_says(tmp_path):
+def test_documented_commands_give_documented_verdicts(tmp_path):
     page = (TOP / "docs" / "maelstrom.md").read_text()
     commands = [shlex.split(line) for line in page.splitlines() if line.startswith("splitbrain maelstrom ")]
     ended = []

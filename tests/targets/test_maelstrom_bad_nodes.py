@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.harness.runs import gone, splitbrain
+from tests.harness.runs import wait_until_false, splitbrain
 from tests.targets.maelstrom_runs import NODES, run
-from tests.targets.programs import processes
+from tests.targets.programs import find_processes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
-QUICK = ["--node-count", 2, "--time-limit", 2, "--rate", 50]
+SHORT_RUN_ARGS = ["--node-count", 2, "--time-limit", 2, "--rate", 50]
 
 
 @pytest.mark.slow
@@ -21,13 +21,13 @@ QUICK = ["--node-count", 2, "--time-limit", 2, "--rate", 50]
     ],
 )
 def test_a_node_that_fails_at_its_start_ends_the_test_at_once(how, says, tmp_path):
-    code, output, _ = run(tmp_path, "echo", NODES / "bad.py", *QUICK, how)
+    code, output, _ = run(tmp_path, "echo", NODES / "bad.py", *SHORT_RUN_ARGS, how)
     assert code == 254 and says in output and "Way out: " in output
     assert "RuntimeError: no configuration" in output or how != "dies"
-    assert gone(lambda: [*processes("nodes/bad.py")], 5)
+    assert wait_until_false(lambda: [*find_processes("nodes/bad.py")], 5)
 
 
-LATER = {  # defect of bad.py -> (the kind of anomaly, part of its message)
+LATE_DEFECTS = {  # defect of bad.py -> (the kind of anomaly, part of its message)
     "logs-later": ("no-message", "no JSON object: 'debug: 20 echoes'"),
     "wrong-answer": ("wrong-answer", "and not with echo_ok"),
     "no-field": ("wrong-answer", "and not with a field 'echo'"),
@@ -38,22 +38,22 @@ LATER = {  # defect of bad.py -> (the kind of anomaly, part of its message)
 
 
 @pytest.mark.slow
-def test_nodes_that_break_the_protocol_later_are_findings(tmp_path):
-    code, results, _ = run(tmp_path, "echo", NODES / "bad.py", "--node-count", 6, "--time-limit", 3, "--rate", 200, *LATER)
+def test_late_protocol_violations_are_anomalies(tmp_path):
+    code, results, _ = run(tmp_path, "echo", NODES / "bad.py", "--node-count", 6, "--time-limit", 3, "--rate", 200, *LATE_DEFECTS)
     found = [anomaly for anomaly in results["anomalies"] if anomaly["type"] == "protocol"]
-    assert code == 1 and len(found) == len(LATER)
-    for node, (how, (kind, says)) in enumerate(LATER.items()):
+    assert code == 1 and len(found) == len(LATE_DEFECTS)
+    for node, (how, (kind, says)) in enumerate(LATE_DEFECTS.items()):
         (output,) = [anomaly for anomaly in found if anomaly["message"].startswith(f"n{node} ")]
         assert output["kind"] == kind and says in output["message"] and f"I am {how}" in output["message"]
 
 
 @pytest.mark.slow
-def test_a_node_that_stops_answering_is_a_finding(tmp_path):
-    code, results, _ = run(tmp_path, "echo", NODES / "bad.py", *QUICK, "never-answers")
+def test_node_that_stops_answering_is_an_anomaly(tmp_path):
+    code, results, _ = run(tmp_path, "echo", NODES / "bad.py", *SHORT_RUN_ARGS, "never-answers")
     assert code == 1 and "requests unanswered; it said last: I am never-answers" in results["anomalies"][0]["message"]
 
 
-def test_a_program_that_cannot_be_started_is_named(tmp_path):
+def test_unusable_program_and_bad_options_are_reported(tmp_path):
     script = tmp_path / "node"
     for prepare, says in [
         (lambda: None, "is not there"),
@@ -62,7 +62,7 @@ def test_a_program_that_cannot_be_started_is_named(tmp_path):
         (lambda: script.write_text("#!/nowhere/python\n"), "names a program that is not there: #!/nowhere/python"),
     ]:
         prepare()
-        code, output, _ = run(tmp_path / "store", "echo", script, *QUICK)
+        code, output, _ = run(tmp_path / "store", "echo", script, *SHORT_RUN_ARGS)
         assert code == 254 and says in output
     done = splitbrain("maelstrom", "test", "-w", "echoes", "--bin", script)
     assert done.returncode == 254 and "there is no workload 'echoes'" in done.stderr

@@ -6,12 +6,12 @@ import re
 
 import pytest
 
-from splitbrain.harness.messages.explore.order import Fates, Order
-from splitbrain.harness.messages.explore.starter import Starter, interpreter
-from splitbrain.harness.messages.journal import read_messages
-from tests.harness.runs import folder_of, gone, splitbrain
-from tests.targets.maelstrom_runs import EXAMPLES, NODES, built
-from tests.targets.programs import processes
+from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order
+from splitbrain.harness.maelstrom.explore.starter import Starter, find_python_interpreter
+from splitbrain.harness.store.messages import read_messages
+from tests.harness.runs import find_only_run, wait_until_false, splitbrain
+from tests.targets.maelstrom_runs import EXAMPLES, NODES, build_go_program
+from tests.targets.programs import find_processes
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -21,9 +21,9 @@ def explore(orders, workload, node, *more):
     return splitbrain("maelstrom", "test", *arguments, "--quiet", *more)
 
 
-def test_a_message_keeps_its_fate_when_others_are_left_out():
+def test_message_delay_and_loss_do_not_depend_on_other_messages():
     def fates(order, outputs):
-        drawn = Fates(order, ["n0", "n1", "n2"])
+        drawn = DeliveryPolicy(order, ["n0", "n1", "n2"])
         names = [drawn.name_message("n0", "n1", {"type": "gossip", "message": message, "msg_id": n}) for n, message in enumerate(outputs)]
         return {name: drawn.decide_delivery(name, "n0", "n1", 5, True) for name in names}
 
@@ -38,17 +38,17 @@ def test_a_message_keeps_its_fate_when_others_are_left_out():
 def test_a_naive_broadcast_is_shrunk_to_the_one_loss_that_matters(tmp_path):
     done = explore(50, "broadcast", EXAMPLES / "broadcast_lossy.py", "--store", tmp_path)
     assert done.returncode == 1 and "it needs 1 operation and " in done.stdout and "LOST" in done.stdout, done.stdout + done.stderr
-    folder = folder_of(tmp_path)
+    folder = find_only_run(tmp_path)
     between = [each for each in read_messages(folder / "messages.jsonl") if not {each.src[0], each.dest[0]} & {"c"}]
     assert len(between) <= 2 and any(each.lost for each in between)
     for again in (["check", folder], ["run", folder, "--store", tmp_path / "again", "--quiet"]):
         assert "lost-write" in splitbrain(*again).stdout
     assert re.search(r"meanwhile +loss from n", splitbrain("explain", folder).stdout)
-    assert gone(lambda: [*processes("broadcast_lossy.py")], 5)
+    assert wait_until_false(lambda: [*find_processes("broadcast_lossy.py")], 5)
 
 
 @pytest.mark.slow
-def test_right_nodes_pass_also_if_they_need_time_to_repeat_what_was_lost():
+def test_correct_nodes_pass_even_if_they_retry_on_timers():
     for workload, node in [("broadcast", EXAMPLES / "broadcast.js"), ("g-set", NODES / "g_set.py"), ("g-counter", NODES / "counter.py")]:
         done = explore(6, workload, node, "--json")
         assert done.returncode == 0, (workload, done.stdout, done.stderr)
@@ -57,23 +57,23 @@ def test_right_nodes_pass_also_if_they_need_time_to_repeat_what_was_lost():
 
 
 @pytest.mark.slow
-def test_a_stale_cache_is_found_in_few_of_many_orders(tmp_path):
-    program = built(EXAMPLES / "lin_kv.go", tmp_path)
+def test_stale_cache_is_found_by_exploration(tmp_path):
+    program = build_go_program(EXAMPLES / "lin_kv.go", tmp_path)
     done = explore(300, "lin-kv", program)
     assert done.returncode == 0 and "VALID    no violation was found in 300 orders" in done.stdout
     done = explore(300, "lin-kv", program, "--store", tmp_path / "store", "cached")
     assert done.returncode == 1 and "shows nonlinearizable" in done.stdout
 
 
-def test_what_cannot_start_ends_the_search_with_its_last_words():
+def test_node_that_cannot_start_ends_exploration_with_its_stderr():
     done = explore(20, "echo", NODES / "bad.py", "dies")
     assert done.returncode == 254 and "RuntimeError: no configuration" in done.stderr and "Way out: " in done.stderr
-    assert gone(lambda: [*processes("nodes/bad.py")], 5)
+    assert wait_until_false(lambda: [*find_processes("nodes/bad.py")], 5)
     done = explore(20, "echo", NODES / "bad.py", "wrong-init")
     assert done.returncode == 254 and "and not with init_ok" in done.stderr
 
 
-def test_a_script_starts_warm_as_it_would_cold(tmp_path):
+def test_warm_start_of_script_behaves_like_cold_start(tmp_path):
     script = tmp_path / "node"
     script.write_text(
         "#!/usr/bin/env python3\nimport json, os, sys\nfrom beside import word\n"
@@ -95,7 +95,7 @@ def test_a_script_starts_warm_as_it_would_cold(tmp_path):
                 running = starter.start(home, stdin, stdout, log.fileno())
             os.close(stdout)
             with os.fdopen(out) as file:
-                outputs.append((json.load(file), gone(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text()))
+                outputs.append((json.load(file), wait_until_false(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text()))
             os.close(stdin)
             os.close(to)
         starter.close()
@@ -107,4 +107,4 @@ def test_a_script_starts_warm_as_it_would_cold(tmp_path):
 )
 def test_only_plain_python_is_started_warm(first, warm, tmp_path):
     (tmp_path / "node").write_text(f"{first}\n")
-    assert bool(interpreter(str(tmp_path / "node"))) is warm
+    assert bool(find_python_interpreter(str(tmp_path / "node"))) is warm

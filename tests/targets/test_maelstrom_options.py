@@ -9,11 +9,11 @@ from statistics import mean
 import pytest
 import typer
 
-from splitbrain.harness.cli import maelstrom_command
+from splitbrain.harness.cli.commands import maelstrom_command
 from splitbrain.harness.cli.maelstrom_app import app
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.generators import Context, lift
-from splitbrain.harness.op import OK, Op
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.generators import Context, lift
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.run.setup import set_up
 
 
@@ -34,11 +34,11 @@ def setup_of(invoke):
     return lambda line: set_up(invoke(line)[1][0])
 
 
-def partitions(setup):
+def get_partitions(setup):
     return [(line.at[0], line.lasts) for line in setup.schedule(setup.nodes).lines if line.fault == "partition"]
 
 
-def generate(setup, count):
+def generate_ops(setup, count):
     """Return the workload and the first operations of one client, each of which is completed as ok."""
     workload = setup.make_workload(setup.nodes, "x")
     context, load, ops = Context(0, frozenset({0}), (0,), {0: 0}, 1), lift(workload.load()), []
@@ -49,14 +49,14 @@ def generate(setup, count):
     return workload, ops
 
 
-class Idle:
+class IdleClient:
     """A client that does nothing."""
 
     def __getattr__(self, name):
         return lambda *_, **__: None
 
 
-def test_defaults_are_maelstroms(setup_of):
+def test_defaults_match_maelstrom(setup_of):
     setup = setup_of("-w g-set")
     plan = setup.plan
     assert (setup.nodes, plan.threads(5), plan.rate, plan.time_limit, plan.op_timeout) == (["n1", "n2", "n3", "n4", "n5"], 5, 5, 60, 5)
@@ -75,7 +75,7 @@ def test_defaults_are_maelstroms(setup_of):
         ("-w txn-list-append --node-count 1", 2),
     ],
 )
-def test_concurrency(setup_of, line, threads):
+def test_concurrency_sets_thread_count(setup_of, line, threads):
     setup = setup_of(line)
     assert setup.plan.threads(len(setup.nodes)) == threads
 
@@ -90,7 +90,7 @@ def test_concurrency(setup_of, line, threads):
         ("--nodes-file hosts --nodes x", ["a", "b", "x"]),
     ],
 )
-def test_nodes_are_names(setup_of, line, names, tmp_path, monkeypatch):
+def test_node_options_set_node_names(setup_of, line, names, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "hosts").write_text("a\r\nb\n\n")
     assert setup_of(f"-w echo {line}").nodes == names
@@ -130,7 +130,7 @@ def test_rate_zero_is_a_run_without_requests(setup_of, capsys):
 
 @pytest.mark.parametrize("interval", [3, 10])
 def test_partitions_last_as_long_as_the_interval_on_average(setup_of, interval):
-    found = partitions(setup_of(f"-w g-set --nemesis partition --nemesis-interval {interval} --time-limit 3000 --seed 5"))
+    found = get_partitions(setup_of(f"-w g-set --nemesis partition --nemesis-interval {interval} --time-limit 3000 --seed 5"))
     lengths = [length for _, length in found]
     pauses = [after - at - length for (at, length), (after, _) in pairwise(found)]
     assert 1.8 * interval < max(lengths) <= 2 * interval and min(pauses) > -0.01
@@ -140,11 +140,11 @@ def test_partitions_last_as_long_as_the_interval_on_average(setup_of, interval):
 @pytest.mark.parametrize("nodes", [2, 3, 5])
 def test_every_seed_has_a_long_partition(setup_of, nodes):
     for seed in range(1, 15):
-        found = partitions(setup_of(f"-w broadcast --nemesis partition --time-limit 20 --node-count {nodes} --seed {seed}"))
+        found = get_partitions(setup_of(f"-w broadcast --nemesis partition --time-limit 20 --node-count {nodes} --seed {seed}"))
         assert found[0][1] >= 10 and sum(found[-1]) <= 20.01
 
 
-def test_other_faults_come_beside_partitions(setup_of):
+def test_other_faults_combine_with_partitions(setup_of):
     setup = setup_of("-w echo --nemesis partition,pause")
     assert {line.fault for line in setup.schedule(setup.nodes).lines} == {"partition", "pause"}
 
@@ -164,12 +164,12 @@ def test_network_options(setup_of):
 
 
 def test_kafka_replaces_a_log_after_its_writes_and_polls_all_at_the_end(setup_of):
-    workload, ops = generate(setup_of("-w kafka --node-count 1 --key-count 2 --max-writes-per-key 5"), 600)
+    workload, ops = generate_ops(setup_of("-w kafka --node-count 1 --key-count 2 --max-writes-per-key 5"), 600)
     sends = [op for op in ops if op.f == "send"]
     counts = Counter(op.value[0][1] for op in sends)
     assert max(counts.values()) == 5 and sum(count < 5 for count in counts.values()) <= 2
     for op in sends:
-        workload.apply(Idle(), op)
+        workload.apply(IdleClient(), op)
     context, final, assigned = Context(0, frozenset({0}), (0,), {0: 0}, 1), lift(workload.final()), set()
     while (step := final.op(context))[0] is not None:
         op = step[0]
@@ -178,11 +178,11 @@ def test_kafka_replaces_a_log_after_its_writes_and_polls_all_at_the_end(setup_of
     assert assigned >= counts.keys()
 
 
-def test_no_transaction_is_longer_than_asked(setup_of):
+def test_transactions_respect_length_and_write_limits(setup_of):
     setup = setup_of("-w txn-rw-register --node-count 1 --max-txn-length 2 --max-writes-per-key 3 --consistency-models read-committed")
-    workload, ops = generate(setup, 200)
+    workload, ops = generate_ops(setup, 200)
     for op in ops:
-        workload.apply(Idle(), op)
+        workload.apply(IdleClient(), op)
     last, _ = lift(workload.final()).op(Context(0, frozenset({0}), (0,), {0: 0}, 1))
     assert max(len(op.value) for op in [*ops, last]) == 2 and setup.plan.expected == "read-committed"
     assert max(Counter(key for op in ops for f, key, _ in op.value if f == "w").values()) == 3
@@ -192,6 +192,6 @@ def test_no_transaction_is_longer_than_asked(setup_of):
     "option",
     ["--topology line", "--consistency-models serializable", "--key-count 2", "--nemesis-interval 1", "--latency-dist uniform"],
 )
-def test_an_option_without_effect_is_accepted_and_named(setup_of, option, capsys):
+def test_option_without_effect_is_accepted_with_warning(setup_of, option, capsys):
     assert setup_of(f"-w g-counter {option}").plan.expected == "eventual-consistency"
     assert capsys.readouterr().err.startswith(f"{option.split()[0]} has no effect")

@@ -5,15 +5,15 @@ import json
 
 import pytest
 
-from splitbrain.harness.errors import Indefinite
+from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.target import Access, Node
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.targets.maelstrom import client
-from tests.harness.runs import folder_of, splitbrain
+from tests.harness.runs import find_only_run, splitbrain
 from tests.targets.maelstrom_runs import NODES, run
 
 
-class Answering:
+class ScriptedNetwork:
     """A network whose node answers every request with these fields."""
 
     def __init__(self, fields):
@@ -34,7 +34,7 @@ class Answering:
         self.problems.append(kind)
 
 
-def ask(kind, call, network):
+def call_client(kind, call, network):
     async def call_once():
         one = kind(Access(Node("n1", 0), None, {}, 1.0), network)
         await one.open()
@@ -55,8 +55,8 @@ def ask(kind, call, network):
     ],
 )
 def test_null_is_an_empty_list_or_object(kind, call, fields, result):
-    network = Answering(fields)
-    assert (ask(kind, call, network), network.problems) == (result, [])
+    network = ScriptedNetwork(fields)
+    assert (call_client(kind, call, network), network.problems) == (result, [])
 
 
 @pytest.mark.parametrize(
@@ -68,15 +68,15 @@ def test_null_is_an_empty_list_or_object(kind, call, fields, result):
     ],
 )
 def test_other_missing_answers_still_break_the_protocol(kind, call, fields):
-    network = Answering(fields)
+    network = ScriptedNetwork(fields)
     with pytest.raises(Indefinite):
-        ask(kind, call, network)
+        call_client(kind, call, network)
     assert network.problems == ["wrong-answer"]
 
 
 @pytest.mark.cluster
 @pytest.mark.slow
-def test_a_typed_node_is_valid_in_short_slow_tests_and_its_logs_are_shown(tmp_path):
+def test_strictly_typed_node_is_valid_and_its_logs_are_shown(tmp_path):
     line = ["-w", "broadcast", "--bin", NODES / "strict.py", "--nodes", "solo", "--time-limit", 2, "--rate", 8, "--settle", 1]
     done = splitbrain("maelstrom", "test", *line, "--test-count", 2, "--seed", 3, "--log-stderr", "--log-net-recv", "--store", tmp_path)
     assert (done.returncode, done.stdout.count("VALID")) == (0, 2), done.stdout + done.stderr[-500:]
@@ -86,7 +86,7 @@ def test_a_typed_node_is_valid_in_short_slow_tests_and_its_logs_are_shown(tmp_pa
 
 
 @pytest.mark.cluster
-def test_explored_nodes_get_ids_too(tmp_path):
+def test_explored_messages_have_ids(tmp_path):
     line = ["-w", "broadcast", "--bin", NODES / "strict.py", "--node-count", 1, "--explore", 2, "--loss", 0, "--seed", 1]
     done = splitbrain("maelstrom", "test", *line, "--store", tmp_path)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -94,10 +94,10 @@ def test_explored_nodes_get_ids_too(tmp_path):
 
 @pytest.mark.cluster
 @pytest.mark.slow
-def test_rate_zero_sends_no_request_and_proves_nothing(tmp_path):
+def test_rate_zero_sends_no_request_and_gives_unknown(tmp_path):
     code, results, _ = run(tmp_path, "lin-kv", NODES / "strict.py", "--node-count", 1, "--time-limit", 1, "--rate", 0)
     assert (code, results["valid"]) == (2, "unknown") and "--healthy" not in results["reason"]
-    assert not any(op.is_client for op in read_history(folder_of(tmp_path)).ops)
+    assert not any(op.is_client for op in read_history(find_only_run(tmp_path)).ops)
 
 
 @pytest.mark.cluster
@@ -109,6 +109,6 @@ def test_a_counter_that_trusts_one_read_of_seq_kv_is_caught(tmp_path):
 
 @pytest.mark.cluster
 @pytest.mark.slow
-def test_a_node_that_lost_the_last_request_is_not_called_hung(tmp_path):
+def test_node_that_lost_last_request_is_not_reported_as_hung(tmp_path):
     code, results, _ = run(tmp_path, "broadcast", NODES / "strict.py", "--node-count", 1, "--time-limit", 4, "--rate", 100, "drops")
     assert code == 0, results["anomalies"]

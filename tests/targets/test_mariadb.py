@@ -8,18 +8,18 @@ from types import SimpleNamespace
 import pymysql
 import pytest
 
-from splitbrain.harness.clusters.recognised import adopt, systems
-from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.registry import find
-from splitbrain.harness.setup import promised
-from splitbrain.harness.systems.facts import Container
-from splitbrain.harness.target import Access, Node
-from splitbrain.harness.target_loading import target_options
-from splitbrain.targets.mariadb import Mariadb, start, survey, wire
+from splitbrain.harness.clusters.detection import adopt_instance_options, detect_systems
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.resolve import get_promised_model
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.targets.mariadb import Mariadb, start, preflight, connection
 from splitbrain.targets.mariadb.client import MariadbClient
-from splitbrain.targets.mariadb.recognise import FOUNDER
-from splitbrain.targets.mariadb.survey import Said, _creates, _losing, _missing, _trouble
-from splitbrain.targets.mariadb.wire import REFUSED, Wire, told
+from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
+from splitbrain.targets.mariadb.preflight import ServerState, _allows_create, _find_destructive_faults, _describe_missing_members, _find_problem
+from splitbrain.targets.mariadb.connection import DEFINITE_ERRORS, MariadbConnection, classify_error
 
 pytestmark = pytest.mark.cluster
 
@@ -41,28 +41,28 @@ def container(*argv, command=(), ports=(3306,), **env):
         (container("mysqld", ports=(4567, 3308)), "MariaDB", 3308, {"user": "root", "password": "", "topology": "galera"}),
     ],
 )
-def test_a_server_is_known_by_its_program_and_its_login_by_the_usual_variables(seen, system, port, options):
+def test_server_and_login_are_detected(seen, system, port, options):
     found = Mariadb.recognise(seen)
     assert (found.system, found.ports["client"], found.options) == (system, port, options)
 
 
-def test_what_only_talks_to_a_server_is_none():
+def test_client_container_is_not_detected_as_server():
     for program in ("mariadb", "mysqld_exporter", "mysql", "maxscale"):
         assert Mariadb.recognise(Container(name="mariadb", image="mariadb:10", processes=((program, "x"),), ports=(3306,))) is None
 
 
-def test_an_arbitrator_votes_and_serves_nobody():
+def test_arbitrator_is_detected_as_non_serving_node():
     group = {
         "n1": container("mariadbd", command=("sh", "-c", "exec mariadbd --wsrep-new-cluster"), ports=(3306, 4567)),
         "n2": container("garbd", "--address=gcomm://db", ports=(4567,)),
     }
-    (found,) = systems(group)
+    (found,) = detect_systems(group)
     assert {name: (each.role, each.serves) for name, each in found.instances.items()} == {
-        "n1": (FOUNDER, True),
+        "n1": (BOOTSTRAP_ROLE, True),
         "n2": ("arbitrator", False),
     }
-    target = Mariadb(target_options(Mariadb, {"isolation": "serializable"}))
-    adopt(target, found.instances)
+    target = Mariadb(read_target_options(Mariadb, {"isolation": "serializable"}))
+    adopt_instance_options(target, found.instances)
     assert target.opt["topology"] == "galera" and target.model() == "read-committed"
 
 
@@ -82,22 +82,22 @@ def test_an_arbitrator_votes_and_serves_nobody():
         (1927, Indefinite),
     ],
 )
-def test_only_what_the_server_refused_is_certain(number, proves):
-    assert type(told(pymysql.err.OperationalError(number, "why"))) is proves
+def test_only_server_refusals_are_definite(number, proves):
+    assert type(classify_error(pymysql.err.OperationalError(number, "why"))) is proves
 
 
-def test_an_error_without_a_number_proves_nothing():
-    assert type(told(pymysql.err.InterfaceError())) is Indefinite
+def test_error_without_number_is_indefinite():
+    assert type(classify_error(pymysql.err.InterfaceError())) is Indefinite
 
 
-def test_each_number_of_the_table_is_one_that_the_server_has():
+def test_definite_error_numbers_exist_in_library():
     known = {value for name, value in vars(importlib.import_module("pymysql.constants.ER")).items() if name.isupper()}
-    assert REFUSED.keys() - known <= {1698, 1792}  # newer than the library's list
+    assert DEFINITE_ERRORS.keys() - known <= {1698, 1792}  # newer than the library's list
 
 
-async def test_a_call_that_is_given_up_ends_its_connection():
+async def test_cancelled_call_closes_its_connection():
     begun, ended = asyncio.Event(), threading.Event()
-    loop, silent = asyncio.get_running_loop(), Wire(("127.0.0.1", 1), {}, 1.0)
+    loop, silent = asyncio.get_running_loop(), MariadbConnection(("127.0.0.1", 1), {}, 1.0)
 
     def cursor():
         loop.call_soon_threadsafe(begun.set)
@@ -116,7 +116,7 @@ async def test_a_call_that_is_given_up_ends_its_connection():
     await silent.close()
 
 
-class Scripted(MariadbClient):
+class ScriptedClient(MariadbClient):
     """A client that answers each kind of statement with a given result or error."""
 
     def __init__(self, **answers):
@@ -131,12 +131,12 @@ class Scripted(MariadbClient):
         return answer
 
 
-async def test_only_a_row_that_is_there_makes_an_insert_a_no():
-    assert await Scripted(insert=[(1, 0)]).cas("t-k", None, 1) is True
-    assert await Scripted(insert=Definite("1062 Duplicate entry")).cas("t-k", None, 1) is False
+async def test_cas_returns_false_only_for_duplicate_key_or_no_match():
+    assert await ScriptedClient(insert=[(1, 0)]).cas("t-k", None, 1) is True
+    assert await ScriptedClient(insert=Definite("1062 Duplicate entry")).cas("t-k", None, 1) is False
     with pytest.raises(Definite, match="1213"):
-        await Scripted(insert=Definite("1213 Deadlock found")).cas("t-k", None, 1)
-    assert await Scripted(update=[(0, 0)]).cas("t-k", 1, 2) is False
+        await ScriptedClient(insert=Definite("1213 Deadlock found")).cas("t-k", None, 1)
+    assert await ScriptedClient(update=[(0, 0)]).cas("t-k", 1, 2) is False
 
 
 @pytest.mark.parametrize(
@@ -151,38 +151,38 @@ async def test_only_a_row_that_is_there_makes_an_insert_a_no():
         ("GRANT CREATE ON `bakery`.`bread` TO `ann`@`%`", False),
     ],
 )
-def test_who_may_create_a_database_is_read_from_the_grants(grant, may):
-    assert _creates(grant) is may
+def test_create_permission_is_read_from_grants(grant, may):
+    assert _allows_create(grant) is may
 
 
-def said(**other):
+def make_state(**other):
     usual = {"version": "10.11.19-MariaDB", "read_only": False, "flush": 1, "logs": False, "syncs_log": False, "whole_pages": True}
-    return Said(**{**usual, "member": {}, "source": {}, "may_write": True, "suspect_s": 0.0, **other})
+    return ServerState(**{**usual, "member": {}, "source": {}, "may_write": True, "suspect_s": 0.0, **other})
 
 
-def test_faults_that_cost_others_something_are_named():
-    assert _losing([said()], False, []) == {}
-    assert set(_losing([said(flush=2)], False, [])) == {"power"}
-    assert "kill" in _losing([said(flush=0)], False, [])
-    assert set(_losing([said(logs=True)], False, [])) == {"power"}  # the log decides which transactions a restarted server keeps
-    assert "by hand" in _losing([said()], True, [])["kill"] and "partition" not in _losing([said()], True, [])
-    assert "cake begins a new cluster" in _losing([said()], True, [Node("n1", 0, label="cake")])["restart"]
+def test_destructive_faults_are_reported():
+    assert _find_destructive_faults([make_state()], False, []) == {}
+    assert set(_find_destructive_faults([make_state(flush=2)], False, [])) == {"power"}
+    assert "kill" in _find_destructive_faults([make_state(flush=0)], False, [])
+    assert set(_find_destructive_faults([make_state(logs=True)], False, [])) == {"power"}  # the log decides which transactions a restarted server keeps
+    assert "by hand" in _find_destructive_faults([make_state()], True, [])["kill"] and "partition" not in _find_destructive_faults([make_state()], True, [])
+    assert "cake begins a new cluster" in _find_destructive_faults([make_state()], True, [Node("n1", 0, label="cake")])["restart"]
 
 
-def test_what_is_broken_already_is_said():
+def test_already_broken_system_is_reported():
     bread, cake = Node("n1", 0, label="bread"), Node("n2", 1, label="cake")
-    synced, joins = said(member={"wsrep_local_state_comment": "Synced"}), said(member={"wsrep_local_state_comment": "Joining"})
-    assert _trouble([bread, cake], {"n1": synced, "n2": synced}, [bread, cake], True) == ""
-    assert _trouble([bread, cake], {"n1": synced, "n2": joins}, [bread, cake], True) == "cake is not in step with the cluster"
-    three = said(member={"wsrep_cluster_size": "3"})
+    synced, joins = make_state(member={"wsrep_local_state_comment": "Synced"}), make_state(member={"wsrep_local_state_comment": "Joining"})
+    assert _find_problem([bread, cake], {"n1": synced, "n2": synced}, [bread, cake], True) == ""
+    assert _find_problem([bread, cake], {"n1": synced, "n2": joins}, [bread, cake], True) == "cake is not in step with the cluster"
+    three = make_state(member={"wsrep_cluster_size": "3"})
     assert (
-        _missing([three], 1) == "the cluster has 3 members, and 1 of them run here" and _missing([three], 3) == _missing([said()], 1) == ""
+        _describe_missing_members([three], 1) == "the cluster has 3 members, and 1 of them run here" and _describe_missing_members([three], 3) == _describe_missing_members([make_state()], 1) == ""
     )
-    receives = said(source={"Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"})
-    assert _trouble([bread, cake], {"n1": said(), "n2": receives}, [bread], False) == ""
-    stopped = said(source={"Slave_IO_Running": "Yes", "Slave_SQL_Running": "No"})
-    assert "cake does not receive" in _trouble([bread, cake], {"n1": said(), "n2": stopped}, [bread], False)
-    assert _trouble([cake], {"n2": receives}, [], False) == "no node is the primary"
+    receives = make_state(source={"Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"})
+    assert _find_problem([bread, cake], {"n1": make_state(), "n2": receives}, [bread], False) == ""
+    stopped = make_state(source={"Slave_IO_Running": "Yes", "Slave_SQL_Running": "No"})
+    assert "cake does not receive" in _find_problem([bread, cake], {"n1": make_state(), "n2": stopped}, [bread], False)
+    assert _find_problem([cake], {"n2": receives}, [], False) == "no node is the primary"
 
 
 @pytest.mark.parametrize(
@@ -193,14 +193,14 @@ def test_what_is_broken_already_is_said():
         ("not sent: 2003 Can't connect", SetupError, "bread does not answer"),
     ],
 )
-async def test_a_server_that_refuses_is_reported_with_a_way_out(monkeypatch, text, error, words):
+async def test_refusal_is_reported_with_hint(monkeypatch, text, error, words):
     async def refuses(self):
         raise Definite(text)
 
-    monkeypatch.setattr(Wire, "open", refuses)
+    monkeypatch.setattr(MariadbConnection, "open", refuses)
     site = SimpleNamespace(nodes=[Node("n1", 0, label="bread")], endpoint=lambda node, port: ("127.0.0.1", port))
     with pytest.raises(error, match=words) as refused:
-        await survey.survey(site, {"password": ""})
+        await preflight.inspect_mariadb(site, {"password": ""})
     assert refused.value.way_out
 
 
@@ -223,29 +223,29 @@ async def test_a_server_that_refuses_is_reported_with_a_way_out(monkeypatch, tex
         ({}, "register", ""),  # single statements: linearizable at the primary, whatever transactions promise
     ],
 )
-def test_transactions_are_judged_by_what_their_isolation_level_promises(options, workload, model):
-    target, cls = Mariadb(target_options(Mariadb, options)), find("workloads", workload)
-    assert promised(target, cls, {name: option.default for name, option in cls.options.items()}) == model
+def test_expected_model_follows_isolation_level(options, workload, model):
+    target, cls = Mariadb(read_target_options(Mariadb, options)), find("workloads", workload)
+    assert get_promised_model(target, cls, {name: option.default for name, option in cls.options.items()}) == model
 
 
-def test_one_server_is_not_started_on_several_nodes():
+def test_single_topology_is_refused_on_several_nodes():
     site = SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)])
     with pytest.raises(UsageError, match="topology=single is one server") as refused:
-        start.service(site.nodes[0], site, {"topology": "single"})
+        start.build_service(site.nodes[0], site, {"topology": "single"})
     assert refused.value.way_out == "--nodes 1, or -o topology=replica"
 
 
-async def test_without_a_run_no_tables_are_made():
+async def test_no_tables_are_created_outside_a_run():
     access = Access(Node("n1", 0), SimpleNamespace(run_id="", endpoint=lambda *_: pytest.fail("it connects")), {}, 1.0)
     with pytest.raises(Definite, match="only what a run wrote"):
         await MariadbClient(access).open()
 
 
-def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
+def test_missing_library_error_names_install_command(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
-    monkeypatch.setattr(wire.importlib, "import_module", missing)
+    monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Mariadb({})
     assert refused.value.way_out.endswith("pip install pymysql")

@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.targets.mariadb import Mariadb
-from splitbrain.targets.mariadb.places import wire
+from splitbrain.targets.mariadb.topology import connect
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.sql_servers import caught_up, serves_what_workloads_ask_for
+from tests.targets.sql_servers import wait_until_caught_up, check_all_capabilities
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -20,35 +20,35 @@ installed = pytest.mark.skipif(
 
 
 @installed
-async def test_a_primary_and_its_replica(tmp_path):
+async def test_client_preflight_and_cleanup_on_primary_with_replica(tmp_path):
     lab = Lab(Mariadb, LoopbackSite(tmp_path, 2), innodb_snapshot_isolation="on")
     lab.start()
     try:
         await lab.ready()
-        await serves_what_workloads_ask_for(lab, overtaken="1020")
-        await _says_who_is_who(lab)
-        await _tidies_up(lab)
+        await check_all_capabilities(lab, overtaken="1020")
+        await _check_roles_and_preflight(lab)
+        await _check_cleanup(lab)
     finally:
         lab.kill()
 
 
 @installed
-async def test_a_galera_member_finds_its_state_again(tmp_path):
+async def test_galera_member_recovers_state_after_restart(tmp_path):
     lab = Lab(Mariadb, LoopbackSite(tmp_path, 1), topology="galera", wsrep_sync_wait=15)
     lab.start()
     try:
         await lab.ready()
-        await _add(lab, 1)
-        await _forgets_a_refused_commit(lab)
+        await _add_and_read(lab, 1)
+        await _check_refused_commit_is_rolled_back(lab)
         lab.kill("n1")
         lab.start("n1")
         await lab.ready()
-        assert await _add(lab, 2) == [1, 2]
+        assert await _add_and_read(lab, 2) == [1, 2]
         lab.signal("n1", signal.SIGTERM)
         lab.processes["n1"].wait()
         lab.start("n1")
         await lab.ready()
-        assert await _add(lab, 3) == [1, 2, 3] and await lab.target.in_sync(lab.access("n1")) is None
+        assert await _add_and_read(lab, 3) == [1, 2, 3] and await lab.target.in_sync(lab.access("n1")) is None
         found = await lab.target.survey(lab.site)
         assert found.roles == {"n1": "member"} and found.failover_s == 3.0 and "kill" not in found.faults
         assert await lab.target.primaries(lab.site) == []
@@ -57,18 +57,18 @@ async def test_a_galera_member_finds_its_state_again(tmp_path):
 
 
 @installed
-async def test_queues_at_read_committed(tmp_path):
+async def test_queues_are_correct_at_read_committed(tmp_path):
     lab = Lab(Mariadb, LoopbackSite(tmp_path, 1), isolation="read-committed")
     lab.start()
     try:
         await lab.ready()
-        await _drains_only_what_it_read(lab)
-        await _dequeues_a_row_that_is_inserted_late(lab)
+        await _check_drain_deletes_only_rows_read(lab)
+        await _check_dequeue_sees_late_insert(lab)
     finally:
         lab.kill()
 
 
-async def _drains_only_what_it_read(lab):
+async def _check_drain_deletes_only_rows_read(lab):
     client, other = await lab.client("n1", 20), await lab.client("n1", 20)
     await client.enqueue("t-d", 1)
     ask_write = client.ask_write
@@ -84,7 +84,7 @@ async def _drains_only_what_it_read(lab):
         await each.close()
 
 
-async def _dequeues_a_row_that_is_inserted_late(lab):
+async def _check_dequeue_sees_late_insert(lab):
     """Row 50 got its id before row 60, but is inserted only while a consumer waits for row 60; row 70 is enqueued after that."""
     first, second = await lab.client("n1", 20), await lab.client("n1", 20)
     insert = "insert into splitbrain_test.queued values ({0}, 't-o', '{0}')"
@@ -105,9 +105,9 @@ async def _dequeues_a_row_that_is_inserted_late(lab):
         await each.close()
 
 
-async def _forgets_a_refused_commit(lab):
+async def _check_refused_commit_is_rolled_back(lab):
     client = await lab.client("n1")
-    async with wire(lab.access("n1")) as admin:
+    async with connect(lab.access("n1")) as admin:
 
         async def body(txn):
             await txn.append("t-refused", 5)
@@ -120,7 +120,7 @@ async def _forgets_a_refused_commit(lab):
     await client.close()
 
 
-async def _add(lab, element):
+async def _add_and_read(lab, element):
     client = await lab.client("n1")
     await client.add("t-s", element)
     held = await client.elements("t-s")
@@ -129,11 +129,11 @@ async def _add(lab, element):
 
 
 async def _ask(lab, node, *statements):
-    async with wire(lab.access(node)) as connection:
+    async with connect(lab.access(node)) as connection:
         return [await connection.ask(statement) for statement in statements][-1]
 
 
-async def _says_who_is_who(lab):
+async def _check_roles_and_preflight(lab):
     assert await lab.target.primaries(lab.site) == ["n1"] and await lab.target.version(lab.access("n2")) >= "10"
     await _ask(
         lab,
@@ -143,7 +143,7 @@ async def _says_who_is_who(lab):
         "create user reader",
         "grant select on *.* to reader",
     )
-    await caught_up(lab)
+    await wait_until_caught_up(lab)
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.trouble == "" and found.holds.startswith("1 table")
     assert found.losing == {} and found.workload == "" and "kill" in found.faults
@@ -160,7 +160,7 @@ async def _says_who_is_who(lab):
     await _ask(lab, "n2", "start slave")
 
 
-async def _tidies_up(lab):
+async def _check_cleanup(lab):
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") == 6
     assert await _ask(lab, "n1", "show databases like 'splitbrain%'") == []

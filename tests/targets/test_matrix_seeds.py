@@ -13,22 +13,22 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness import generators as gen
-from splitbrain.harness.checker import CheckContext, Phase
-from splitbrain.harness.experiments.matrix import rows_of
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.judge.case import Question
-from splitbrain.harness.judge.judging import make_checker
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
-from splitbrain.harness.setup import make_workload
+from splitbrain.harness.store.resolve import make_workload
 from splitbrain.harness.store.journal import Journal
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_store import QuorumStore
 from testkit import virtual_time
-from tests.targets.nodes_in_memory import Nodes
+from tests.targets.nodes_in_memory import InMemoryNodes
 
-ROWS = {row.pattern: row for row in rows_of(QuorumStore.matrix)}
+ROWS = {row.pattern: row for row in read_matrix_rows(QuorumStore.matrix)}
 SEEDS = range(1, 1 + int(os.environ.get("SPLITBRAIN_MATRIX_SEEDS", "1")))
 LOAD_S, SETTLE_S, FAULT_S = 4.0, 8.0, 1.0
 
@@ -68,7 +68,7 @@ class SlowLink:
 
 
 def start_nodes(plan, folder, rng, isolated, offsets):
-    nodes = Nodes(folder, plan.nodes, plan.target_options)
+    nodes = InMemoryNodes(folder, plan.nodes, plan.target_options)
     for name, server in nodes.servers.items():
         node = server.node
         node.replicas.peers.update({to: SlowLink(nodes.servers[to].node, {name, to}, rng, isolated) for to in node.replicas.peers})
@@ -132,7 +132,7 @@ def check_side(row, side, seed, folder):
     history = read_history(folder / "history.jsonl")
     phases = [Phase("fault", 0, final_start), Phase("final", final_start, history.ops[-1].time + 1)]
     context = CheckContext(expected=plan.expected or workload.model, nodes=names, phases=phases, is_run=True)
-    return [make_checker(spec, Question()).check(history, context) for spec in workload.judges() if not spec.informs]
+    return [make_checker(spec, CheckRequest()).check(history, context) for spec in workload.judges() if not spec.informs]
 
 
 @pytest.mark.parametrize("seed", SEEDS)

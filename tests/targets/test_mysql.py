@@ -2,11 +2,11 @@
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.systems.facts import Container
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.mariadb import Mariadb
 from tests.targets.mysql_mock import Server, attach
 
@@ -35,12 +35,12 @@ async def test_read_only_may_be_an_enumeration(monkeypatch, value):
         ({"log_bin": "OFF", "sync_binlog": 0}, False),
     ],
 )
-async def test_other_enumerations_decide_whether_a_power_cut_is_safe(monkeypatch, variables, unsafe):
+async def test_doublewrite_setting_decides_whether_power_cut_is_safe(monkeypatch, variables, unsafe):
     target, (access,) = attach(monkeypatch, Server(**variables))
     assert ("power" in (await target.survey(access.site)).losing) is unsafe
 
 
-async def test_a_healthy_group_is_not_called_broken(monkeypatch):
+async def test_healthy_group_is_not_reported_as_broken(monkeypatch):
     target, accesses = attach(monkeypatch, *make_group())
     found = await target.survey(accesses[0].site)
     assert found.trouble == "" and found.roles == {"n1": "secondary", "n2": "primary", "n3": "secondary"}
@@ -79,7 +79,7 @@ async def test_a_member_catches_up_by_gtids(monkeypatch):
     assert (await target.in_sync(third)).startswith("it lacks the transactions")
 
 
-async def test_a_user_without_privileges_sees_no_broken_replica_or_member(monkeypatch):
+async def test_missing_privileges_do_not_make_system_look_broken(monkeypatch):
     denied = {"show slave": 1227, "show master": 1227, "select member_id": 1142}
     for members in ((), ONLINE):
         servers = Server(members=members, errors=denied), Server(members=members, errors=denied, read_only=1)
@@ -108,7 +108,7 @@ async def test_the_promise_follows_product_and_settings(monkeypatch, server, opt
     assert ("mysql.com" in target.promise("transactions").source) is ("MariaDB" not in server.version)
 
 
-async def test_a_run_records_a_promise_that_differs_from_its_plans(monkeypatch):
+async def test_run_records_promise_that_differs_from_plan(monkeypatch):
     _, (access,) = attach(monkeypatch, Server("11.8.2-MariaDB", innodb_snapshot_isolation="ON"))
     setup, events = set_up(Plan("mariadb")), []
     assert setup.plan.expected == "read-committed"
@@ -116,11 +116,11 @@ async def test_a_run_records_a_promise_that_differs_from_its_plans(monkeypatch):
     assert setup.plan.expected == "snapshot-isolation" and events == [("promised", {"model": "snapshot-isolation"})]
 
 
-def test_a_server_that_was_not_asked_is_not_held_to_snapshot_isolation(monkeypatch):
+def test_snapshot_isolation_is_not_expected_before_settings_are_read(monkeypatch):
     assert attach(monkeypatch, Server())[0].model() == "read-committed"
 
 
-async def test_the_hint_for_a_setting_that_mysql_lacks_names_one_that_it_has(monkeypatch):
+async def test_hint_for_missing_setting_suggests_serializable(monkeypatch):
     target, (access,) = attach(monkeypatch, Server(errors={"set session sql_mode": 1193}), innodb_snapshot_isolation="on")
     with pytest.raises(UsageError) as refused:
         await target.survey(access.site)
@@ -130,7 +130,7 @@ async def test_the_hint_for_a_setting_that_mysql_lacks_names_one_that_it_has(mon
 @pytest.mark.parametrize(
     "root", [{"MYSQL_RANDOM_ROOT_PASSWORD": "yes"}, {"MYSQL_ROOT_PASSWORD": "r", "MYSQL_ROOT_HOST": "localhost"}], ids=["random", "local"]
 )
-def test_without_a_usable_root_the_applications_user_and_database_are_used(root):
+def test_application_login_is_used_without_usable_root(root):
     env = {"MYSQL_USER": "potter", "MYSQL_PASSWORD": "glaze", "MYSQL_DATABASE": "kiln", **root}
     found = Mariadb.recognise(Container(name="db", processes=(("mysqld",),), ports=(33060, 3310), env=env))
     assert found.options == {"user": "potter", "password": "glaze", "database": "kiln"} and found.ports == {"client": 3310}

@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.systems.facts import Container
-from splitbrain.harness.target import Node, declared_options
-from splitbrain.targets.nats import Nats, start, streams, survey, wire
-from splitbrain.targets.nats.wire import told
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.target import Node, get_declared_options
+from splitbrain.targets.nats import Nats, start, streams, preflight, connection
+from splitbrain.targets.nats.connection import classify_error
 
 pytestmark = pytest.mark.cluster
 
@@ -32,13 +32,13 @@ def container(*argv, command=(), ports=(4222, 6222, 8222), **env):
         (container("nats-server", "-c", "/etc/nats.conf", ports=(5222,)), {"client": 5222}, ("", "", "")),
     ],
 )
-def test_a_server_is_known_by_its_program(seen, ports, login):
+def test_server_and_login_are_detected(seen, ports, login):
     found = Nats.recognise(seen)
     assert (found.system, found.ports) == ("NATS", ports)
     assert tuple(found.options[name] for name in ("user", "password", "token")) == login
 
 
-def test_what_only_talks_to_a_server_is_none():
+def test_client_container_is_not_detected_as_server():
     for program in ("nats", "prometheus-nats-exporter", "nats-box"):
         assert Nats.recognise(Container(name="nats", image="nats:2", processes=((program, "x"),), ports=(4222,))) is None
 
@@ -55,11 +55,11 @@ def test_what_only_talks_to_a_server_is_none():
         (None, Indefinite),
     ],
 )
-def test_only_what_the_server_did_not_store_is_certain(code, proves):
-    assert isinstance(told({"code": 503, "description": "why", **({"err_code": code} if code else {})}), proves)
+def test_only_errors_that_stored_nothing_are_definite(code, proves):
+    assert isinstance(classify_error({"code": 503, "description": "why", **({"err_code": code} if code else {})}), proves)
 
 
-def site(count):
+def make_site(count):
     made = SimpleNamespace(nodes=[Node(f"n{i}", i) for i in range(count)], run_id="r")
     made.listen = made.address = lambda node: f"10.0.0.{node.index}"
     made.data = made.conf = lambda node: f"/{node.name}"
@@ -67,20 +67,20 @@ def site(count):
     return made
 
 
-def options(**given):
-    return read_options(declared_options(Nats), given, "target")
+def make_options(**given):
+    return read_options(get_declared_options(Nats), given, "target")
 
 
-def test_servers_are_started_with_what_the_options_say():
-    three = site(3)
-    settings = json.loads(start.service(three.nodes[1], three, options(sync="always")).files["nats.conf"])
+def test_server_configuration_follows_options():
+    three = make_site(3)
+    settings = json.loads(start.build_service(three.nodes[1], three, make_options(sync="always")).files["nats.conf"])
     assert settings["jetstream"]["sync_interval"] == "always" and settings["cluster"]["routes"] == [
         "nats://10.0.0.0:6222",
         "nats://10.0.0.2:6222",
     ]
-    assert "cluster" not in json.loads(start.service(site(1).nodes[0], site(1), options()).files["nats.conf"])
+    assert "cluster" not in json.loads(start.build_service(make_site(1).nodes[0], make_site(1), make_options()).files["nats.conf"])
     with pytest.raises(UsageError, match=r"2\.9\.10 has no setting") as refused:
-        start.service(three.nodes[0], three, options(sync="always", version="2.9.10"))
+        start.build_service(three.nodes[0], three, make_options(sync="always", version="2.9.10"))
     assert "-o version=2" in refused.value.way_out
 
 
@@ -88,16 +88,16 @@ def test_servers_are_started_with_what_the_options_say():
     ("theirs", "meets"),
     [(">", True), ("*.>", True), ("*.*.new", True), ("$KV.*.*", True), ("*.letters.>", False), ("*", False), ("letters.>", False)],
 )
-def test_a_stream_that_takes_a_runs_messages_is_noticed(theirs, meets):
-    assert streams.meets_ours(theirs) is meets
+def test_stream_overlapping_run_subjects_is_detected(theirs, meets):
+    assert streams.overlaps_run_subjects(theirs) is meets
 
 
-def test_a_run_knows_its_own_streams():
-    for kind in streams.KINDS:
-        assert streams.run_of(streams.stream("a1", kind)) == "a1"
-    assert [streams.run_of(name) for name in ("ORDERS", "KV_prices")] == [None, None]
-    assert len({streams.token(name) for name in ("a.b", "a b", "a*", "a>", "a", "")}) == 6
-    assert not any(set(".*> ") & set(streams.token(name)) for name in ("a.b", "a b", "a*", "a>", ""))
+def test_stream_names_identify_run_and_tokens_are_escaped():
+    for kind in streams.STREAM_KINDS:
+        assert streams.run_of_stream(streams.stream("a1", kind)) == "a1"
+    assert [streams.run_of_stream(name) for name in ("ORDERS", "KV_prices")] == [None, None]
+    assert len({streams.to_subject_token(name) for name in ("a.b", "a b", "a*", "a>", "a", "")}) == 6
+    assert not any(set(".*> ") & set(streams.to_subject_token(name)) for name in ("a.b", "a b", "a*", "a>", ""))
 
 
 @pytest.mark.parametrize(
@@ -111,10 +111,10 @@ async def test_several_systems_and_servers_without_jetstream_are_refused(monkeyp
     async def greeted(access):
         return greetings[access.node.index]
 
-    monkeypatch.setattr(survey, "greeted", greeted)
+    monkeypatch.setattr(preflight, "read_server_info", greeted)
     nodes = SimpleNamespace(nodes=[Node("n1", 0, label="a"), Node("n2", 1, label="b")])
     with pytest.raises(UsageError, match=says) as refused:
-        await survey.survey(nodes, options())
+        await preflight.inspect_nats(nodes, make_options())
     assert "--service" in refused.value.way_out
 
 
@@ -127,16 +127,16 @@ async def test_several_systems_and_servers_without_jetstream_are_refused(monkeyp
         ({"leader": "n1", "replicas": [{"name": "n3"}]}, "n3 of the stream ORDERS is offline"),  # it has just ended
     ],
 )
-def test_a_stream_without_leader_or_replica_is_trouble(cluster, says):
-    found = survey._trouble([{"config": {"name": "ORDERS"}, "cluster": cluster}], ("n1", "n2"))
+def test_stream_without_leader_or_replica_is_reported(cluster, says):
+    found = preflight._find_problem([{"config": {"name": "ORDERS"}, "cluster": cluster}], ("n1", "n2"))
     assert says in found and bool(says) == bool(found)
 
 
-def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
+def test_missing_library_error_names_install_command(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
-    monkeypatch.setattr(wire.importlib, "import_module", missing)
+    monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Nats({})
     assert refused.value.way_out.endswith("pip install nats-py")

@@ -5,10 +5,10 @@ import json
 
 import pytest
 
-from splitbrain.harness.capabilities import AckQueue, client_of
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.targets.nats import Nats, own
-from splitbrain.targets.nats.bulk import Bulk
+from splitbrain.harness.core.protocols.capabilities import AckQueue, client_of
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.targets.nats import Nats, run_streams
+from splitbrain.targets.nats.bulk import BulkReader
 from tests.targets.lab import Lab, LoopbackSite
 from tests.targets.nats_binary import PROGRAM
 
@@ -44,13 +44,13 @@ async def test_registers_sets_and_ids(lab):
     await other.close()
 
 
-async def test_a_read_that_took_too_long_goes_on_if_it_is_repeated_at_once(lab, monkeypatch):
+async def test_timed_out_set_read_resumes_if_repeated_immediately(lab, monkeypatch):
     session = {}
     one, other = (lab.target.client(lab.access("n1")._replace(session=session)) for _ in range(2))
     await one.open()
     for element in range(5):
         await one.add("t-s", element)
-    original_next, blocks = Bulk.next, []
+    original_next, blocks = BulkReader.next, []
 
     async def next_of(reader, but):
         if len(blocks) == 2:
@@ -58,8 +58,8 @@ async def test_a_read_that_took_too_long_goes_on_if_it_is_repeated_at_once(lab, 
         blocks.append(await original_next(reader, but))
         return blocks[-1]
 
-    monkeypatch.setattr(Bulk, "next", next_of)
-    monkeypatch.setattr("splitbrain.targets.nats.bulk.CHUNK", 150)  # a message or two
+    monkeypatch.setattr(BulkReader, "next", next_of)
+    monkeypatch.setattr("splitbrain.targets.nats.bulk.READ_CHUNK_BYTES", 150)  # a message or two
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(one.elements("t-s"), 0.3)
     before = [value for block in blocks for value in block.values]
@@ -72,12 +72,12 @@ async def test_a_read_that_took_too_long_goes_on_if_it_is_repeated_at_once(lab, 
     await other.close()
 
 
-async def test_a_large_set_is_read_whole_in_any_pieces(lab, monkeypatch):
+async def test_large_set_is_read_completely_with_any_chunk_size(lab, monkeypatch):
     client = await lab.client("n1")
     elements = [0, "PING", "-ERR 'no'", "a\r\nMSG b 1 2", "é", None, {"last": [1.5]}, *range(300)]
     await asyncio.gather(*(client.add("t-s", element) for element in elements))
     for chunk in (3, 100, 1 << 20):
-        monkeypatch.setattr("splitbrain.targets.nats.bulk.CHUNK", chunk)
+        monkeypatch.setattr("splitbrain.targets.nats.bulk.READ_CHUNK_BYTES", chunk)
         found = await client.elements("t-s")
         assert sorted(map(repr, found)) == sorted(map(repr, elements))
     await client.close()
@@ -95,8 +95,8 @@ async def test_a_queue_gives_each_value_once_and_in_order(lab):
     await other.close()
 
 
-async def test_what_was_not_acknowledged_is_delivered_again(lab, monkeypatch):
-    monkeypatch.setattr(own, "ACK_WAIT_S", 0.3)
+async def test_unacknowledged_message_is_redelivered(lab, monkeypatch):
+    monkeypatch.setattr(run_streams, "ACK_WAIT_S", 0.3)
     one, other = await lab.client("n1"), await lab.client("n1")
     queue = client_of(one, AckQueue)
     for value in range(3):
@@ -134,7 +134,7 @@ async def test_logs_and_watches_are_read_in_order(lab):
     await other.close()
 
 
-async def until_stopped(client):
+async def add_until_error(client):
     """Add elements until that fails: a signal takes a moment to stop the server."""
     while True:
         await client.add("t-s", 4)
@@ -146,7 +146,7 @@ async def first(number, stream):
     await stream.aclose()
 
 
-async def test_a_survey_says_what_is_kept_and_what_a_fault_would_cost(lab):
+async def test_preflight_reports_existing_data_and_destructive_faults(lab):
     client = await lab.client("n1")
     await client.add("t-s", 1)
     found = await lab.target.survey(lab.site)
@@ -163,7 +163,7 @@ async def test_a_survey_says_what_is_kept_and_what_a_fault_would_cost(lab):
     await client.close()
 
 
-async def test_where_no_stream_can_be_made_no_run_begins(lab):
+async def test_run_is_refused_if_existing_stream_overlaps_its_subjects(lab):
     client = await lab.client("n1")
     await client.connection.api("STREAM.CREATE.ALL", {"name": "ALL", "subjects": [">"], "no_ack": True})
     with pytest.raises(UsageError, match="the stream ALL takes"):
@@ -173,7 +173,7 @@ async def test_where_no_stream_can_be_made_no_run_begins(lab):
     await client.close()
 
 
-async def test_what_nobody_stores_is_certain_and_what_nobody_answers_is_not(lab):
+async def test_no_responder_is_definite_and_timeout_is_indefinite(lab):
     client = await lab.client("n1", timeout_s=0.3)
     await client.add("t-s", 1)
     await client.connection.api("STREAM.DELETE.splitbrain-test-messages")
@@ -183,7 +183,7 @@ async def test_what_nobody_stores_is_certain_and_what_nobody_answers_is_not(lab)
     assert await client.elements("t-s") == [3]
     lab.signal("n1")
     with pytest.raises(Indefinite, match="timeout"):
-        await until_stopped(client)
+        await add_until_error(client)
     with pytest.raises(Definite, match="not sent"):
         await client.dequeue("t-q")
     lab.kill("n1")
@@ -196,7 +196,7 @@ async def test_what_nobody_stores_is_certain_and_what_nobody_answers_is_not(lab)
     await client.close()
 
 
-async def test_a_register_is_not_read_from_the_past(lab, monkeypatch):
+async def test_confirmed_read_is_not_stale(lab, monkeypatch):
     client = await lab.client("n1")
     await client.write("t-r", 1)
     past = await client.read_last_message("values", "t-r")
@@ -224,7 +224,7 @@ async def test_a_register_is_not_read_from_the_past(lab, monkeypatch):
         ({"user": "bo", "password": "b"}, "refuses the login"),
     ],
 )
-async def test_a_login_that_may_not_make_streams_is_refused(tmp_path, login, says):
+async def test_login_without_stream_permission_is_refused(tmp_path, login, says):
     lab = Lab(Nats, LoopbackSite(tmp_path, 1, {"nats-server": PROGRAM}))
     service = lab.target.service(lab.site.nodes[0], lab.site)
     users = [{"user": "ann", "password": "a"}, {"user": "bo", "password": "b", "permissions": {"publish": ["shop.>"]}}]

@@ -9,29 +9,29 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
-from splitbrain.harness.capabilities import Orders, Replica, missing
-from splitbrain.harness.checker import CheckContext
+from splitbrain.harness.core.protocols.capabilities import Orders, Replica, missing
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.errors import Definite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.run.life import run_plan
+from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import declared_options
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.order_service import OrderService
 from splitbrain.targets.order_service.app import claims, stock
 from splitbrain.targets.order_service.app.compacting import superseded
-from splitbrain.targets.order_service.app.offer import Offer, folded
-from splitbrain.targets.order_service.app.true_time import Sample, agree, better
+from splitbrain.targets.order_service.app.offer import Offer, fold_offer
+from splitbrain.targets.order_service.app.true_time import Sample, samples_agree, is_more_precise
 from splitbrain.targets.order_service.client import PORT, DatabaseClient, OrderClient
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure, Replicas
 from splitbrain.workloads.orders import OrdersWorkload
-from tests.targets.lab import Lab, LoopbackSite, drive
+from tests.targets.lab import Lab, LoopbackSite, run_workload
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
-class Places:
+class UnreliableDatabase:
     """A fake database of write-once keys that loses requests, answers late, and sometimes executes a request without answering."""
 
     def __init__(self, rng):
@@ -49,10 +49,10 @@ class Places:
         return {"replies": [None, held]}
 
 
-async def sold(pattern, seed, orders=12, units=5):
+async def sell_concurrently(pattern, seed, orders=12, units=5):
     """Place concurrent orders, and return unit -> the orders that were told that they got it."""
     rng = random.Random(seed)
-    replicas = Replicas("", None, {name: Places(rng) for name in ("n1", "n2", "n3")})
+    replicas = Replicas("", None, {name: UnreliableDatabase(rng) for name in ("n1", "n2", "n3")})
     node = SimpleNamespace(replicas=replicas, shared={}, count=lambda what: None)
     pattern.install(node, {})
     having, refusals = {}, []
@@ -69,11 +69,11 @@ async def sold(pattern, seed, orders=12, units=5):
     return having
 
 
-async def test_no_unit_is_claimed_twice_whatever_is_lost():
-    rounds = await asyncio.gather(*(sold(claims, seed) for seed in range(40)))
+async def test_no_unit_is_claimed_twice_despite_lost_messages():
+    rounds = await asyncio.gather(*(sell_concurrently(claims, seed) for seed in range(40)))
     assert all(len(orders) == 1 for having in rounds for orders in having.values())
     assert sum(map(len, rounds)) > 150  # of 200 units: conflicting claims waste few
-    assert any(len(orders) > 1 for orders in (await sold(stock, 1)).values())
+    assert any(len(orders) > 1 for orders in (await sell_concurrently(stock, 1)).values())
 
 
 def copies(rng):
@@ -84,10 +84,10 @@ def copies(rng):
 
 
 def texts(state):
-    return folded({**state, "": ["offered", 3, 1.0]}).texts
+    return fold_offer({**state, "": ["offered", 3, 1.0]}).texts
 
 
-def test_compaction_changes_what_no_database_says():
+def test_compaction_does_not_change_any_databases_result():
     removed = 0
     for seed in range(500):
         held = copies(random.Random(seed))
@@ -103,30 +103,30 @@ def test_compaction_changes_what_no_database_says():
     assert removed > 200
 
 
-def test_true_time_lies_between_the_sending_and_the_answer():
+def test_true_time_lies_between_request_and_answer():
     # The server said 1000.0 at some moment between 5.0 and 5.2 of our clock; ten seconds later that is as uncertain, and 0.12 s more.
     low, high = Sample(1000.0, 5.0, 5.2).at(15.2)
     assert (round(low, 2), round(high, 2)) == (1009.88, 1010.32)
 
 
-def test_a_clock_that_jumps_is_not_followed_until_it_may_have_drifted_so_far():
+def test_jumped_clock_is_ignored_until_drift_could_explain_it():
     old = Sample(1000.0, 5.0, 5.01)
-    assert better(old, Sample(1010.0, 15.0, 15.01)) and not better(old, Sample(1010.0, 15.0, 15.3))  # as uncertain; more uncertain
+    assert is_more_precise(old, Sample(1010.0, 15.0, 15.01)) and not is_more_precise(old, Sample(1010.0, 15.0, 15.3))  # as uncertain; more uncertain
     for jump in (0.4, -0.4):
-        assert not agree(old, Sample(1010.0 + jump, 15.0, 15.01))
-        assert agree(old, Sample(1500.0 + jump, 505.0, 505.01))
+        assert not samples_agree(old, Sample(1010.0 + jump, 15.0, 15.01))
+        assert samples_agree(old, Sample(1500.0 + jump, 505.0, 505.01))
 
 
 def options(**given):
-    return read_options(declared_options(OrderService), given, "target order_service")
+    return read_options(get_declared_options(OrderService), given, "target order_service")
 
 
-def test_databases_sort_by_bytes_whatever_this_machines_language_is(tmp_path):
+def test_databases_sort_by_bytes_in_any_locale(tmp_path):
     lab = Lab(OrderService, LoopbackSite(tmp_path, 5, {"redis-server": "redis-server"}))
     assert lab.target.service(lab.site.nodes[0], lab.site).env["LC_ALL"] == "C"  # en_US puts "changed" before "Z", and each digest differs
 
 
-def test_its_clients_and_its_nodes():
+def test_client_capabilities_and_node_roles():
     target = OrderService(options())
     assert not missing(target.client_class(), Orders) and not missing(DatabaseClient, Replica)
     assert [target.role(index) for index in range(5)] == ["db", "db", "db", "app", "app"]
@@ -135,7 +135,7 @@ def test_its_clients_and_its_nodes():
 
 
 @pytest.mark.parametrize("given", [{"r": 4}, {"w": 0}, {"repair": -1}, {"changes": "record"}])
-def test_options_that_do_not_fit_are_refused_with_the_way_out(given):
+def test_invalid_options_are_refused_with_a_hint(given):
     with pytest.raises(UsageError) as refused:
         OrderService(options(**given))
     assert "-o " in refused.value.way_out
@@ -159,7 +159,7 @@ async def raw(lab, line):
     return answer
 
 
-async def test_what_one_instance_sells_the_other_knows_and_nonsense_is_refused(lab):
+async def test_instances_share_sales_and_refuse_invalid_requests(lab):
     one, other = await lab.client("n4"), await lab.client("n5")
     assert isinstance(one, OrderClient)
     await one.offer("o", 2, time.time() + 60)
@@ -201,7 +201,7 @@ async def test_databases_that_differ_are_reported_and_repaired(lab):
         await asyncio.sleep(0.05)
 
 
-async def test_a_run_in_which_databases_die_keeps_every_rule(lab, tmp_path):
+async def test_run_with_killed_databases_is_valid(lab, tmp_path):
     async def chaos():
         for name in ("n1", "n3"):
             await asyncio.sleep(0.4)
@@ -210,6 +210,6 @@ async def test_a_run_in_which_databases_die_keeps_every_rule(lab, tmp_path):
             lab.start(name)
             await lab.ready()
 
-    history = await drive(lab, OrdersWorkload, tmp_path, seconds=2, rate=300, threads=8, chaos=chaos)
+    history = await run_workload(lab, OrdersWorkload, tmp_path, seconds=2, rate=300, threads=8, chaos=chaos)
     verdict = OrdersChecker().check(history, CheckContext())
     assert verdict.valid is True and verdict.facts["order"] > 10, verdict

@@ -12,21 +12,21 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import Definite, Indefinite
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.targets.order_service import TIMEOUT_S
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.workloads.orders import OrdersWorkload
 from testkit import virtual_time
 from tests.targets import shop_in_memory
-from tests.targets.lab import drive
+from tests.targets.lab import run_workload
 
 LOST, LATE, LATE_S = 0.05, 0.08, 1.0
 ALL = shop_in_memory.DATABASES
 
 
-class Unsure(shop_in_memory.Shop):
+class ChaoticShop(shop_in_memory.Shop):
     """A shop whose instances run their background work as on a node, and can be killed."""
 
     def __init__(self, folder, world, **options):
@@ -135,17 +135,17 @@ def unsure(monkeypatch):
 
 
 @pytest.mark.parametrize(("without", "found"), [({}, set()), ({"stock": "naive"}, {"oversold"})], ids=["all patterns", "no claims"])
-def test_every_rule_holds_where_nothing_is_sure(unsure, tmp_path, without, found):
+def test_invariants_hold_under_chaos(unsure, tmp_path, without, found):
     async def sell():
         patterns = {"closing": "interval", "hints": True, "read_repair": "background", "repair": 1.0, "compaction": "patient", **without}
-        shop = Unsure(tmp_path, unsure, **patterns)
+        shop = ChaoticShop(tmp_path, unsure, **patterns)
         lab = SimpleNamespace(
             site=SimpleNamespace(nodes=[SimpleNamespace(name=name) for name in shop_in_memory.INSTANCES]),
             target=SimpleNamespace(serves=lambda node: True, client=lambda name: Customer(shop, name)),
             access=lambda name, timeout_s: name,
             ready=lambda: asyncio.sleep(4),
         )
-        history = await drive(lab, OrdersWorkload, tmp_path, seconds=6, rate=200, threads=12, chaos=shop.chaos, op_timeout_s=2.0)
+        history = await run_workload(lab, OrdersWorkload, tmp_path, seconds=6, rate=200, threads=12, chaos=shop.chaos, op_timeout_s=2.0)
         async with asyncio.timeout(30):
             while shop.replaced() or any(dump != shop.dumps()[0] for dump in shop.dumps()):
                 await asyncio.sleep(0.1)

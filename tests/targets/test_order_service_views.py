@@ -21,7 +21,7 @@ def shop(tmp_path, request):
 
 
 @pytest.mark.parametrize("confirmed", [0, 1])
-async def test_what_rests_on_an_entry_of_one_database_is_not_lost_with_it(shop, confirmed):
+async def test_dependent_entries_survive_the_loss_of_one_database(shop, confirmed):
     entries = [["offered", 3, time.time() + 60], ["placed", "a", 2]]
     for name, held in zip(("n1", "n2", "n3"), (entries, entries[:confirmed], entries[:confirmed])):
         shop.databases[name].data["gset/o"] = dict.fromkeys(map(json.dumps, held))
@@ -32,14 +32,14 @@ async def test_what_rests_on_an_entry_of_one_database_is_not_lost_with_it(shop, 
     assert await shop.ask("n5", "orders", offers=["o"]) == {"o": {"a": {"unit": 2, "text": "red"}}}
 
 
-async def test_an_order_that_two_instances_get_at_once_has_one_unit(shop):
+async def test_order_sent_to_two_instances_gets_one_unit(shop):
     await shop.ask("n4", "offer", offer="o", units=20, closes=time.time() + 60)
     orders = [str(order) for order in range(15)]
     units = [await asyncio.gather(*(shop.ask(instance, "order", offer="o", order=order) for instance in ("n4", "n5"))) for order in orders]
     assert all(one == other for one, other in units) and len({one for one, _ in units}) == len(orders)
 
 
-async def test_names_that_are_no_unicode_are_names_and_any_text_is_a_text(shop):
+async def test_lone_surrogates_work_in_names_and_texts(shop):
     odd = "\ud800"
     await shop.ask("n4", "offer", offer=odd, units=1, closes=time.time() + 60)
     assert await shop.ask("n5", "order", offer=odd, order=odd) == 0
@@ -54,11 +54,11 @@ async def test_names_that_are_no_unicode_are_names_and_any_text_is_a_text(shop):
 
 
 @pytest.mark.parametrize("shop", [{"r": 1, "read_repair": "blocking"}], indirect=True)
-async def test_there_is_nothing_to_repair_where_nothing_is(shop):
+async def test_reading_a_missing_offer_repairs_nothing(shop):
     assert await shop.ask("n4", "orders", offers=["o"]) == {"o": None}
 
 
-async def test_of_offers_that_meet_one_is_opened_and_sells_what_it_was_opened_with(shop):
+async def test_only_one_of_concurrent_offers_is_opened(shop):
     """If all were accepted and the smallest counted, units of the others could already have been sold."""
     terms = {units: time.time() + 60 - units for units in (3, 1, 2)}
     opening = (shop.ask(name, "offer", offer="o", units=units, closes=terms[units]) for name, units in zip(("n4", "n5", "n4"), terms))
@@ -72,7 +72,7 @@ async def test_of_offers_that_meet_one_is_opened_and_sells_what_it_was_opened_wi
         await shop.ask("n4", "order", offer="o", order="one more")
 
 
-async def test_who_opened_an_offer_and_heard_nothing_may_have_fixed_its_terms(shop, monkeypatch):
+async def test_unanswered_offer_may_have_fixed_its_terms(shop, monkeypatch):
     ask, end = Transactions.ask, time.time() + 60
 
     async def unheard(self, message, timeout_s):
@@ -94,7 +94,7 @@ async def test_who_opened_an_offer_and_heard_nothing_may_have_fixed_its_terms(sh
 
 
 @pytest.mark.parametrize("shop", [{"stock": "naive"}], indirect=True)
-async def test_an_offer_has_one_end_whichever_databases_are_read(shop):
+async def test_offer_has_the_same_end_in_every_quorum(shop):
     end = time.time() + 60
     await asyncio.gather(
         *(shop.ask("n4", "offer", offer="o", units=units, closes=end + units) for units in (3, 1, 2))
@@ -107,8 +107,8 @@ async def test_an_offer_has_one_end_whichever_databases_are_read(shop):
 
 
 @pytest.mark.parametrize("shop", [{"repair": 0.01}], indirect=True)
-async def test_a_full_repair_does_not_wait_for_a_database_that_is_away(shop, monkeypatch):
-    monkeypatch.setattr(report, "REPORT_S", 0.1)
+async def test_full_repair_does_not_wait_for_an_unreachable_database(shop, monkeypatch):
+    monkeypatch.setattr(report, "REPORT_TIMEOUT_S", 0.1)
     one, two, _ = (shop.databases[name].data for name in ("n1", "n2", "n3"))
     one.update({f"gset/{offer}": {json.dumps(["offered", offer, 1.0]): None} for offer in range(50)})
     shop.reaches("n5", "n1", "n2")
@@ -121,8 +121,8 @@ async def test_a_full_repair_does_not_wait_for_a_database_that_is_away(shop, mon
 
 
 @pytest.mark.parametrize("shop", [{"compaction": "patient"}], indirect=True)
-async def test_what_could_not_be_compacted_is_compacted_later(shop, monkeypatch):
-    monkeypatch.setattr(compacting, "ROUND_S", 0.02)
+async def test_failed_compaction_is_retried(shop, monkeypatch):
+    monkeypatch.setattr(compacting, "ROUND_TIMEOUT_S", 0.02)
     pause, rounds = asyncio.sleep, []
     monkeypatch.setattr(compacting, "asyncio", SimpleNamespace(sleep=lambda _: rounds.append(0) or pause(0.001)))
     await shop.ask("n4", "offer", offer="o", units=1, closes=time.time() + 60)
@@ -142,7 +142,7 @@ async def test_what_could_not_be_compacted_is_compacted_later(shop, monkeypatch)
 
 
 @pytest.mark.parametrize("shop", [{"compaction": "patient"}], indirect=True)
-async def test_old_versions_go_whoever_sent_them_and_whoever_did_not_hear_of_it(shop, monkeypatch):
+async def test_old_versions_are_eventually_removed_everywhere(shop, monkeypatch):
     """A hint or a repair may bring old versions back, and a removal may not arrive; they must still be removed eventually."""
     pause = asyncio.sleep
     monkeypatch.setattr(compacting, "asyncio", SimpleNamespace(sleep=lambda _: pause(0.001)))
@@ -177,8 +177,8 @@ async def test_old_versions_go_whoever_sent_them_and_whoever_did_not_hear_of_it(
 
 
 @pytest.mark.parametrize("shop", [{"closing": "interval"}], indirect=True)
-async def test_an_instance_whose_machine_slept_takes_no_order_by_the_time_before(shop, monkeypatch):
-    monkeypatch.setattr(true_time, "ASK_EVERY_S", 0.001)
+async def test_instance_takes_no_order_with_a_stale_time_after_suspend(shop, monkeypatch):
+    monkeypatch.setattr(true_time, "POLL_INTERVAL_S", 0.001)
     wall, heard = dict.fromkeys(("n1", "n2", "n3", "n5"), 1000.0), Counter()
     monkeypatch.setattr(true_time, "time", SimpleNamespace(monotonic=lambda: 50.0, time=lambda: wall["n5"]))
     for name, database in shop.databases.items():

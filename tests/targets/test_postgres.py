@@ -9,18 +9,18 @@ import msgspec
 import psycopg
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.registry import find
-from splitbrain.harness.setup import promised
-from splitbrain.harness.systems.facts import Container
-from splitbrain.harness.target import Access, Node
-from splitbrain.harness.target_loading import target_options
-from splitbrain.targets.postgres import Postgres, survey
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.resolve import get_promised_model
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.client import PostgresClient
-from splitbrain.targets.postgres.patroni import failover_s, rewinds
-from splitbrain.targets.postgres.survey import _losing
-from splitbrain.targets.postgres.wire import REFUSED, Wire, told
-from splitbrain.targets.sql_client import schema
+from splitbrain.targets.postgres.patroni import read_failover_s, can_rejoin
+from splitbrain.targets.postgres.preflight import _find_destructive_faults
+from splitbrain.targets.postgres.connection import DEFINITE_ERRORS, PostgresConnection, classify_error
+from splitbrain.targets.sql.client import schema_name
 
 pytestmark = pytest.mark.cluster
 
@@ -45,24 +45,24 @@ def container(*argv, command=(), ports=(), **env):
         (container("postgres", POSTGRESQL_USERNAME="ann", POSTGRESQL_PASSWORD="x", PGPORT="5435"), 5435, ("ann", "x", "")),
     ],
 )
-def test_a_server_is_known_by_its_program_and_its_login_by_the_usual_variables(seen, port, login):
+def test_server_and_login_are_detected(seen, port, login):
     found = Postgres.recognise(seen)
     assert (found.system, found.ports["client"]) == ("PostgreSQL", port)
     assert tuple(found.options[name] for name in ("user", "password", "database")) == login
 
 
-def test_what_only_talks_to_a_server_is_none():
+def test_client_container_is_not_detected_as_server():
     for program in ("psql", "postgres_exporter", "pgbouncer", "postgres:"):
         assert Postgres.recognise(Container(name="postgres", image="postgres:15", processes=((program, "x"),), ports=(5432,))) is None
 
 
-def test_a_program_that_promotes_standbys_is_noticed():
+def test_failover_manager_is_detected():
     seen = msgspec.structs.replace(
         container("postgres"), processes=(("python3", "/usr/bin/patroni", "/p.yml"), ("postgres", "-D", "/data"))
     )
     node = Node("n1", 0, instance=Postgres.recognise(seen))
     assert node.instance.role == "patroni" and Postgres.recognise(container("postgres")).role == ""
-    assert "partition" in _losing([], node.instance.role) and _losing([], "") == {}
+    assert "partition" in _find_destructive_faults([], node.instance.role) and _find_destructive_faults([], "") == {}
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ def test_a_program_that_promotes_standbys_is_noticed():
         ("no JSON", 33, False),
     ],
 )
-async def test_patroni_says_how_long_a_failover_takes_and_who_can_follow(answer, seconds, rewinds_):
+async def test_patroni_settings_give_failover_time_and_rejoin(answer, seconds, rewinds_):
     async def serve(reader, writer):
         assert (await reader.readuntil(b"\r\n\r\n")).startswith(b"GET /config ")
         writer.write(f"HTTP/1.0 200 OK\r\nContent-Length: {len(answer)}\r\n\r\n{answer}".encode())
@@ -82,7 +82,7 @@ async def test_patroni_says_how_long_a_failover_takes_and_who_can_follow(answer,
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         site = SimpleNamespace(endpoint=lambda node, port: server.sockets[0].getsockname())
-        assert (await failover_s(Node("n1", 0), site), await rewinds(Node("n1", 0), site)) == (seconds, rewinds_)
+        assert (await read_failover_s(Node("n1", 0), site), await can_rejoin(Node("n1", 0), site)) == (seconds, rewinds_)
 
 
 @pytest.mark.parametrize(
@@ -99,16 +99,16 @@ async def test_patroni_says_how_long_a_failover_takes_and_who_can_follow(answer,
         (psycopg.OperationalError, Indefinite),  # the connection ended: no code
     ],
 )
-def test_only_what_the_server_refused_is_certain(error, proves):
-    assert type(told(error("why"))) is proves
+def test_only_server_refusals_are_definite(error, proves):
+    assert type(classify_error(error("why"))) is proves
 
 
-def test_each_code_of_the_table_is_one_that_the_library_has():
+def test_definite_error_codes_exist_in_library():
     known = {str(getattr(error, "sqlstate", "")) for error in vars(psycopg.errors).values() if isinstance(error, type)}
-    assert not [code for code in REFUSED if not any(each.startswith(code) for each in known)]
+    assert not [code for code in DEFINITE_ERRORS if not any(each.startswith(code) for each in known)]
 
 
-class Connection:
+class ScriptedConnection:
     """A mock psycopg connection that answers each kind of statement with a given status, error or callback."""
 
     closed = broken = False
@@ -126,27 +126,27 @@ class Connection:
         return SimpleNamespace(description=None, statusmessage=answer)
 
 
-def connected(**answers):
-    made = Wire(("127.0.0.1", 1), {}, 0.05)
-    made._connection, made.broken = Connection(**answers), False
+def make_connection(**answers):
+    made = PostgresConnection(("127.0.0.1", 1), {}, 0.05)
+    made._connection, made.broken = ScriptedConnection(**answers), False
     return made
 
 
-async def test_a_commit_that_was_none_and_one_that_no_standby_has_are_no_success():
+async def test_rolled_back_or_unreplicated_commit_is_not_success():
     with pytest.raises(Definite, match="became a rollback"):
-        await connected(commit="ROLLBACK").ask("commit")
-    unreplicated = connected()
+        await make_connection(commit="ROLLBACK").ask("commit")
+    unreplicated = make_connection()
     warning = SimpleNamespace(
         severity_nonlocalized="WARNING", sqlstate="01000", message_primary="canceling wait for synchronous replication"
     )
     unreplicated._connection.answers["commit"] = lambda: unreplicated._on_notice(warning) or "COMMIT"
     with pytest.raises(Indefinite, match="synchronous replication"):
         await unreplicated.ask("commit")
-    assert await connected(commit="COMMIT").ask("commit") == []
+    assert await make_connection(commit="COMMIT").ask("commit") == []
 
 
-async def test_no_answer_in_time_proves_nothing_and_ends_the_connection(monkeypatch):
-    silent, shut = connected(), asyncio.Event()
+async def test_timeout_is_indefinite_and_closes_connection(monkeypatch):
+    silent, shut = make_connection(), asyncio.Event()
     monkeypatch.setattr(silent, "_shutdown_socket", lambda: setattr(silent, "broken", True) or shut.set())
 
     async def never(statement, values):
@@ -160,7 +160,7 @@ async def test_no_answer_in_time_proves_nothing_and_ends_the_connection(monkeypa
         await silent.ask("insert")
 
 
-async def test_without_a_run_no_tables_are_made():
+async def test_no_tables_are_created_outside_a_run():
     access = Access(Node("n1", 0), SimpleNamespace(run_id="", endpoint=lambda *_: pytest.fail("it connects")), {}, 1.0)
     with pytest.raises(Definite, match="only what a run wrote"):
         await PostgresClient(access).open()
@@ -186,22 +186,22 @@ async def test_a_lock_whose_release_was_refused_can_still_be_released(monkeypatc
 
 
 @pytest.mark.parametrize(("commit", "hurrying"), [("on", 0), ("mixed", 2)])
-def test_every_other_client_waits_for_its_commits(commit, hurrying):
+def test_mixed_commit_makes_every_second_client_asynchronous(commit, hurrying):
     clients = [PostgresClient(Access(Node("n1", 0), None, {"commit": commit}, 1.0)) for _ in range(4)]
     assert sum(client._async_commit for client in clients) == hurrying
 
 
-async def test_two_servers_with_passwords_of_their_own_may_be_two_systems(monkeypatch):
+async def test_refused_login_on_two_servers_suggests_two_systems(monkeypatch):
     async def refuses(access, statement):
         raise Definite('not sent: connection failed: FATAL: password authentication failed for user "ann"')
 
-    monkeypatch.setattr(survey, "ask", refuses)
+    monkeypatch.setattr(preflight, "ask", refuses)
     with pytest.raises(UsageError, match="refuses the login") as refused:
-        await survey.survey(SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)]), {})
+        await preflight.inspect_postgres(SimpleNamespace(nodes=[Node("n1", 0), Node("n2", 1)]), {})
     assert "test one: --service" in refused.value.way_out
 
 
-async def test_variables_of_libpq_send_nobody_elsewhere(monkeypatch):
+async def test_libpq_variables_do_not_redirect_connection(monkeypatch):
     reached = []
 
     async def server(host, port=0):
@@ -216,7 +216,7 @@ async def test_variables_of_libpq_send_nobody_elsewhere(monkeypatch):
     async with asked, await server("127.0.0.2", port):
         monkeypatch.setenv("PGHOSTADDR", "127.0.0.2")
         with pytest.raises(Definite, match="not sent"):
-            await Wire(("127.0.0.1", port), {}, 2.0).open()
+            await PostgresConnection(("127.0.0.1", port), {}, 2.0).open()
     assert set(reached) == {"127.0.0.1"}
 
 
@@ -231,21 +231,21 @@ async def test_variables_of_libpq_send_nobody_elsewhere(monkeypatch):
         ("read-committed", "primary", "register", ""),  # single statements: linearizable at the primary, whatever transactions promise
     ],
 )
-def test_transactions_are_judged_by_what_their_isolation_level_promises(isolation, reads, workload, model):
-    target, cls = Postgres(target_options(Postgres, {"isolation": isolation, "reads": reads})), find("workloads", workload)
-    assert promised(target, cls, {name: option.default for name, option in cls.options.items()}) == model
+def test_expected_model_follows_isolation_level(isolation, reads, workload, model):
+    target, cls = Postgres(read_target_options(Postgres, {"isolation": isolation, "reads": reads})), find("workloads", workload)
+    assert get_promised_model(target, cls, {name: option.default for name, option in cls.options.items()}) == model
 
 
 def test_lists_that_are_written_back_may_lose_elements_at_read_committed():
-    target = Postgres(target_options(Postgres, {"appends": "computed"}))
-    assert promised(target, find("workloads", "list-append"), {}) == "read-uncommitted"
+    target = Postgres(read_target_options(Postgres, {"appends": "computed"}))
+    assert get_promised_model(target, find("workloads", "list-append"), {}) == "read-uncommitted"
 
 
-def test_a_runs_schema_is_a_plain_name():
-    assert schema("a1B2-") == schema("a1B2") == "splitbrain_a1b2"
+def test_schema_name_is_a_plain_identifier():
+    assert schema_name("a1B2-") == schema_name("a1B2") == "splitbrain_a1b2"
 
 
-def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
+def test_missing_library_error_names_install_command(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
@@ -271,7 +271,7 @@ async def test_a_socket_is_not_closed_while_the_event_loop_watches_it(monkeypatc
     """Otherwise uvloop silently aborts the whole run when a server stops answering."""
     loop, still_open = asyncio.get_running_loop(), []
     async with await asyncio.start_server(log_in_and_never_answer, "127.0.0.1", 0) as server:
-        asked, remove = await Wire(server.sockets[0].getsockname(), {}, 30).open(), loop.remove_reader
+        asked, remove = await PostgresConnection(server.sockets[0].getsockname(), {}, 30).open(), loop.remove_reader
         number = asked._connection.fileno()
         monkeypatch.setattr(loop, "remove_reader", lambda fd: (still_open.append(os.path.lexists(f"/proc/self/fd/{fd}")), remove(fd)))
         with pytest.raises(TimeoutError):

@@ -6,11 +6,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from splitbrain.harness.errors import Definite, UsageError
-from splitbrain.targets.postgres import Postgres, survey
-from splitbrain.targets.postgres.places import ask
+from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.targets.postgres import Postgres, preflight
+from splitbrain.targets.postgres.topology import ask
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.sql_servers import caught_up, serves_what_workloads_ask_for
+from tests.targets.sql_servers import wait_until_caught_up, check_all_capabilities
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -18,17 +18,17 @@ installed = pytest.mark.skipif(not [*Path("/usr/lib/postgresql").glob("*/bin/pos
 
 
 @installed
-async def test_a_primary_and_its_standby(tmp_path):
+async def test_client_preflight_cleanup_and_failover_on_primary_with_standby(tmp_path):
     lab = Lab(Postgres, LoopbackSite(tmp_path, 2), fsync="false", isolation="serializable")
     lab.start()
     try:
         await lab.ready()
-        await serves_what_workloads_ask_for(lab, overtaken="40001")
-        await _keeps_a_queue_in_order(lab)
-        await _says_who_is_who(lab)
-        await _notices_an_application(lab)
-        await _tidies_up(lab)
-        await _comes_back_as_a_standby(lab)
+        await check_all_capabilities(lab, overtaken="40001")
+        await _check_queue_order_after_rollback(lab)
+        await _check_roles_and_preflight(lab)
+        await _check_other_client_is_detected(lab)
+        await _check_cleanup(lab)
+        await _check_old_primary_rejoins(lab)
     finally:
         lab.kill()
 
@@ -39,12 +39,12 @@ async def test_a_dequeue_that_waits_finds_newer_rows(tmp_path):
     lab.start()
     try:
         await lab.ready()
-        await _dequeues_what_arrives_while_it_waits(lab)
+        await _check_waiting_dequeue_sees_new_rows(lab)
     finally:
         lab.kill()
 
 
-async def _dequeues_what_arrives_while_it_waits(lab):
+async def _check_waiting_dequeue_sees_new_rows(lab):
     """A consumer waits for another one, which takes the only element."""
     first, second, producer = [await lab.client("n1", 20) for _ in range(3)]
     await producer.enqueue("t-late", 1)
@@ -63,7 +63,7 @@ async def _dequeues_what_arrives_while_it_waits(lab):
         await each.close()
 
 
-async def _keeps_a_queue_in_order(lab):
+async def _check_queue_order_after_rollback(lab):
     client, other = await lab.client("n1"), await lab.client("n1")
     for value in (1, 2):
         await client.enqueue("t-f", value)
@@ -82,11 +82,11 @@ async def _keeps_a_queue_in_order(lab):
         await each.close()
 
 
-async def _says_who_is_who(lab):
+async def _check_roles_and_preflight(lab):
     assert await lab.target.primaries(lab.site) == ["n1"]
     await ask(lab.access("n1"), "create table book as select 1 as id")
     await ask(lab.access("n1"), "create role reader login")
-    await caught_up(lab)
+    await wait_until_caught_up(lab)
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.trouble == "" and found.holds.startswith("1 table")
     assert "fsync" in found.losing["power"] and "kill" in found.faults
@@ -102,15 +102,15 @@ async def _says_who_is_who(lab):
         await ask(lab.access("n2"), "create table page ()")
 
 
-async def _notices_an_application(lab):
+async def _check_other_client_is_detected(lab):
     access = lab.access("n1")
     node, (host, port) = access.node, access.endpoint(access.node.port("client", 5432))
-    assert not await survey._others_write(node, lab.site, lab.target.opt)
+    assert not await preflight._has_other_writers(node, lab.site, lab.target.opt)
     async with await psycopg.AsyncConnection.connect(host=host, port=port, user="postgres", dbname="postgres", application_name="shop"):
-        assert await survey._others_write(node, lab.site, lab.target.opt)
+        assert await preflight._has_other_writers(node, lab.site, lab.target.opt)
 
 
-async def _tidies_up(lab):
+async def _check_cleanup(lab):
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") == 5
     assert await ask(lab.access("n1"), "select nspname from pg_namespace where starts_with(nspname, 'splitbrain')") == []
@@ -119,7 +119,7 @@ async def _tidies_up(lab):
         await lab.target.tidy(lab.site, "test-")
 
 
-async def _comes_back_as_a_standby(lab):
+async def _check_old_primary_rejoins(lab):
     """Promote the standby, and check that the killed primary restarts as its standby."""
     assert await ask(lab.access("n2"), "select pg_promote()") == [(True,)]
     lab.start("n1")

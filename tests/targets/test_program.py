@@ -13,28 +13,28 @@ from pathlib import Path
 import pytest
 
 from splitbrain.__main__ import guarded
-from splitbrain.harness.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.registry import find, names
-from splitbrain.nemeses.agent.processes.process import identify
+from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.targets.program.calls import CALLS
-from splitbrain.targets.program.client import STREAMS, client_for
-from splitbrain.targets.program.contract import tried
+from splitbrain.targets.program.client import UNSUPPORTED_CAPABILITIES, build_client_class
+from splitbrain.targets.program.contract import check_capability
 from testkit.twins import logs, objects, queues, registers, transactions
 from testkit.twins.play import Twin
-from tests.harness.runs import gone
-from tests.targets.programs import opened, processes, program
+from tests.harness.runs import wait_until_false
+from tests.targets.programs import open_client, find_processes, write_program
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 TOP = Path(__file__).parents[2]
 CLIENTS = TOP / "examples" / "clients"
-ADD = "if 'add' in request['do']:"
+IF_ADD_REQUEST = "if 'add' in request['do']:"
 
 
-async def test_two_capabilities_may_have_methods_of_one_name(tmp_path):
-    client = await opened(
-        program(tmp_path, "if 'add' in request['do']: answer = {'id': request['id'], 'ok': request['do'], 'ext': {'of': request}}")
+async def test_capabilities_may_share_method_names(tmp_path):
+    client = await open_client(
+        write_program(tmp_path, "if 'add' in request['do']: answer = {'id': request['id'], 'ok': request['do'], 'ext': {'of': request}}")
     )
     assert not missing(type(client), Set) and not missing(type(client), Counter)
     value, ext = await client_of(client, Set).add("s", 5)
@@ -58,8 +58,8 @@ async def test_two_capabilities_may_have_methods_of_one_name(tmp_path):
         ),
     ],
 )
-async def test_what_an_answer_proves(tmp_path, more, error, says):
-    client = await opened(program(tmp_path, f"{ADD} {more}"))
+async def test_answers_are_classified_as_definite_or_indefinite(tmp_path, more, error, says):
+    client = await open_client(write_program(tmp_path, f"{IF_ADD_REQUEST} {more}"))
     with pytest.raises(error, match=says):
         await client_of(client, Set).add("s", 5)
     await client.close()
@@ -79,31 +79,31 @@ async def test_what_an_answer_proves(tmp_path, more, error, says):
         ("#!/no/such/thing\n", "cannot be started"),
     ],
 )
-def test_a_program_that_is_no_client_is_one_sentence(tmp_path, text, says, monkeypatch):
-    monkeypatch.setattr("splitbrain.targets.program.client.DESCRIBE_S", 1.0)
+def test_program_that_is_not_a_client_gives_usage_error(tmp_path, text, says, monkeypatch):
+    monkeypatch.setattr("splitbrain.targets.program.client.DESCRIBE_TIMEOUT_S", 1.0)
     start = time.monotonic()
     with pytest.raises(UsageError, match=f"(?s){says}"):
-        client_for(program(tmp_path, text=text))
-    assert time.monotonic() - start < 3 and not [*processes(str(tmp_path))]
+        build_client_class(write_program(tmp_path, text=text))
+    assert time.monotonic() - start < 3 and not [*find_processes(str(tmp_path))]
     with pytest.raises(UsageError, match="cannot be started"):
-        client_for(str(tmp_path / "missing"))
+        build_client_class(str(tmp_path / "missing"))
 
 
 async def test_a_program_that_starts_slowly_serves_a_later_operation(tmp_path):
-    path = program(tmp_path, "if request['do'] == 'open': __import__('time').sleep(0.7)")
-    cls, tries = client_for(path), 0
+    path = write_program(tmp_path, "if request['do'] == 'open': __import__('time').sleep(0.7)")
+    cls, tries = build_client_class(path), 0
     while tries < 9:
         tries += 1
         try:
-            client = await asyncio.wait_for(opened(path, cls), 0.2)
+            client = await asyncio.wait_for(open_client(path, cls), 0.2)
             break
         except TimeoutError:
             continue
-    assert 2 < tries < 9 and len(list(processes(path))) == 2  # it and its watcher
+    assert 2 < tries < 9 and len(list(find_processes(path))) == 2  # it and its watcher
     await client.close()
 
 
-TREE = """#!/bin/sh
+HANGING_SCRIPT = """#!/bin/sh
 sleep 600 &
 echo $$ $! >{place}
 echo '{{"id":1,"ok":["Set"]}}'
@@ -112,16 +112,16 @@ while true; do sleep 1; done
 """
 
 
-async def test_a_program_that_hangs_ends_with_all_that_it_started(tmp_path):
-    client = await opened(program(tmp_path, text=TREE.format(place=tmp_path / "pids")))
+async def test_closing_hung_program_kills_its_children(tmp_path):
+    client = await open_client(write_program(tmp_path, text=HANGING_SCRIPT.format(place=tmp_path / "pids")))
     pids = (tmp_path / "pids").read_text().split()
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(client_of(client, Set).add("s", 5), 0.2)
     await client.close()
-    assert gone(lambda: any(alive(pid) for pid in pids), 2)
+    assert wait_until_false(lambda: any(is_alive(pid) for pid in pids), 2)
 
 
-HARNESS = """
+HARNESS_SCRIPT = """
 import asyncio, sys
 from tests.targets.programs import opened
 async def main():
@@ -132,23 +132,23 @@ asyncio.run(main())
 """
 
 
-async def test_a_program_ends_with_a_killed_harness(tmp_path):
-    path = program(tmp_path, text=TREE.format(place=tmp_path / "pids"))
-    harness = begun(path)
+async def test_program_is_killed_when_harness_is_killed(tmp_path):
+    path = write_program(tmp_path, text=HANGING_SCRIPT.format(place=tmp_path / "pids"))
+    harness = start_harness(path)
     assert harness.stdout.readline() == b"open\n"
     pids = (tmp_path / "pids").read_text().split()
-    assert all(alive(pid) for pid in pids)
+    assert all(is_alive(pid) for pid in pids)
     harness.kill()
     harness.wait()
-    assert gone(lambda: any(alive(pid) for pid in pids), 2)
+    assert wait_until_false(lambda: any(is_alive(pid) for pid in pids), 2)
 
 
-def begun(path):
-    return subprocess.Popen([sys.executable, "-c", HARNESS, path], stdout=subprocess.PIPE, cwd=TOP)
+def start_harness(path):
+    return subprocess.Popen([sys.executable, "-c", HARNESS_SCRIPT, path], stdout=subprocess.PIPE, cwd=TOP)
 
 
-def alive(pid):
-    return identify(int(pid)) is not None
+def is_alive(pid):
+    return identify_process(int(pid)) is not None
 
 
 @pytest.fixture(scope="module")
@@ -170,7 +170,7 @@ def redis(tmp_path_factory):
 
 
 @pytest.mark.parametrize(("file", "needs"), [("redis.js", "node"), ("redis.go", "go"), ("redis-java", "java")])
-def test_the_examples_keep_the_contract(redis, tmp_path, file, needs, capsys):
+def test_example_clients_pass_client_check(redis, tmp_path, file, needs, capsys):
     if shutil.which(needs) is None:
         pytest.skip(f"{needs} is not there")
     path = CLIENTS / file
@@ -182,13 +182,13 @@ def test_the_examples_keep_the_contract(redis, tmp_path, file, needs, capsys):
     assert capsys.readouterr().out.count("ok     ") >= 6 and time.monotonic() - start < 60
 
 
-def test_a_client_that_breaks_the_contract_is_told_where(redis, tmp_path, capsys):
-    assert guarded(["client-check", program(tmp_path), f"127.0.0.1:{redis}"]) == 1
+def test_client_check_reports_each_violation(redis, tmp_path, capsys):
+    assert guarded(["client-check", write_program(tmp_path), f"127.0.0.1:{redis}"]) == 1
     out = capsys.readouterr().out
     assert "WRONG  where nothing answers, open is a fail: it answered ok" in out and "answered None, not [5]" in out
 
 
-LIAR = """#!{python}
+FALSE_FAILURE_CLIENT = """#!{python}
 import json, socket, sys
 for line in sys.stdin:
     request = json.loads(line)
@@ -204,20 +204,20 @@ for line in sys.stdin:
 """
 
 
-def test_a_client_that_calls_a_lost_answer_a_failure_is_told(redis, tmp_path, capsys):
-    path = program(tmp_path, text=LIAR.format(python=sys.executable))
+def test_client_check_catches_lost_answer_reported_as_failure(redis, tmp_path, capsys):
+    path = write_program(tmp_path, text=FALSE_FAILURE_CLIENT.format(python=sys.executable))
     assert guarded(["client-check", path, f"127.0.0.1:{redis}"]) == 1
     out = capsys.readouterr().out
     assert "ok     where nothing answers, open is a fail" in out
     assert "WRONG  a write whose answer is lost is an info: it answered fail: closed" in out
 
 
-class Echoing(Twin):
+class EchoClient(Twin):
     async def echo(self, value, ext=None):
         return value
 
 
-RIGHT = {
+CORRECT_CLIENTS = {
     "Register CasRegister Set Replica ReplicatedRegister": registers.Copies,
     "RemovableSet ElementSet": registers.Elements,
     "Transactions RegisterTransactions": transactions.Optimistic,
@@ -232,28 +232,28 @@ RIGHT = {
     "Log TransactionalLog": logs.Logs,
     "UniqueIds": objects.Ids,
     "Orders": objects.Shop,
-    "Echo": Echoing,
+    "Echo": EchoClient,
 }
 
 
-@pytest.mark.parametrize(("capability", "twin"), [(name, twin) for names, twin in RIGHT.items() for name in names.split()])
-async def test_a_right_client_passes_the_contract(capability, twin):
+@pytest.mark.parametrize(("capability", "twin"), [(name, twin) for names, twin in CORRECT_CLIENTS.items() for name in names.split()])
+async def test_correct_client_passes_client_check(capability, twin):
     class Right(twin):
         refused = lost = 0.0
 
     client = Right({}, "n1", random.Random(7), False, set())
-    steps = [step async for step in tried(client, capability)]
+    steps = [step async for step in check_capability(client, capability)]
     assert len(steps) == len(CALLS[capability]) and not [step for step in steps if step[1]]
 
 
-def test_every_method_of_every_capability_that_a_program_may_have_is_tried():
-    assert CALLS.keys() == {name for name in CAPABILITIES if name not in STREAMS} == {name for names in RIGHT for name in names.split()}
+def test_client_check_covers_every_supported_method():
+    assert CALLS.keys() == {name for name in CAPABILITIES if name not in UNSUPPORTED_CAPABILITIES} == {name for names in CORRECT_CLIENTS for name in names.split()}
     for name in CALLS:
         bases = [base for base in CALLS if issubclass(CAPABILITIES[name], CAPABILITIES[base])]
         assert {call.method for base in bases for call in CALLS[base]} >= set(methods(CAPABILITIES[name])), name
 
 
-def test_the_page_has_every_method_and_the_workloads_that_need_it():
+def test_docs_list_every_method_and_its_workloads():
     lines = (TOP / "docs" / "any-language.md").read_text().splitlines()
     rows = [re.split(r" *\| *", line)[1:-1] for line in lines if line.startswith("| `")]
     page = {row[0].strip("`"): row for row in rows if len(row) == 4}
@@ -265,5 +265,5 @@ def test_the_page_has_every_method_and_the_workloads_that_need_it():
         for method in vars(capability).keys() & set(methods(capability)):
             fields = [each for each in inspect.signature(getattr(capability, method)).parameters if each not in ("self", "ext")]
             assert f"`{method} {{{', '.join(fields)}}}`" in documented_methods
-        needing = {each for each in names("workloads") if find("workloads", each).needs({}).__name__ == name}
+        needing = {each for each in list_registered("workloads") if find("workloads", each).needs({}).__name__ == name}
         assert needing <= set(re.findall(r"`([\w-]+)`", workloads)), name

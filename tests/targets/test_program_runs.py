@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 import splitbrain as sb
-from testkit.harness.docker_clusters import why_not
-from tests.targets.programs import processes, program
+from testkit.harness.docker_clusters import docker_unavailable_reason
+from tests.targets.programs import find_processes, write_program
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 pytestmark = [
     pytest.mark.cluster,
     pytest.mark.timing,
     pytest.mark.docker,
-    pytest.mark.skipif(bool(why_not()), reason=why_not() or "Docker"),
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
 ]
 
 
@@ -40,13 +40,13 @@ def test_each_example_tests_a_real_system(splitbrain_run, shop, tmp_path, file, 
         settings |= {"healthy": 12, "time_limit": 20, "op_timeout": 10, "concurrency": "1n"}
     result = splitbrain_run(client=path, options={"port": 6379}, compose=shop, workload=workload, **settings)
     assert result.valid
-    assert not [*processes(str(path))]
+    assert not [*find_processes(str(path))]
 
 
-def test_a_client_that_hangs_is_one_sentence(splitbrain_run, shop, tmp_path):
-    path = program(
+def test_hanging_client_gives_setup_error_and_is_killed(splitbrain_run, shop, tmp_path):
+    path = write_program(
         tmp_path, "if request['do'] == 'open': print('reading config', file=sys.stderr, flush=True); __import__('time').sleep(600)"
     )
     with pytest.raises(sb.SetupError, match="has not answered `open`; it said last: reading config"):
         splitbrain_run(client=path, options={"port": 6379, "ready_timeout": 6}, compose=shop, workload="set")
-    assert not [*processes(path)]
+    assert not [*find_processes(path)]

@@ -6,29 +6,29 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.models import model_named
-from splitbrain.harness.cli.show_command import show_command
-from splitbrain.harness.judge.run_facts import add_run_facts
-from splitbrain.harness.promise import OBJECTS, TRANSACTIONS, Promise
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.cli.commands.show_command import show_command
+from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.setup import promised
+from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Target
-from splitbrain.harness.target_loading import target_options
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.target_loading import read_target_options
 
-SHIPPED = [name for name in names("targets") if find("targets", name).__module__.startswith("splitbrain.targets.")]
-STORES = ("etcd", "nats", "rabbitmq", "redis", "zookeeper")
+SHIPPED = [name for name in list_registered("targets") if find("targets", name).__module__.startswith("splitbrain.targets.")]
+NON_SQL_TARGETS = ("etcd", "nats", "rabbitmq", "redis", "zookeeper")
 
 
 def expected_model(target, workload, **options):
     cls, load = target if isinstance(target, type) else find("targets", target), find("workloads", workload)
     defaults = {name: option.default for name, option in load.options.items()}
-    return promised(cls(target_options(cls, options)), load, defaults) or load.model
+    return get_promised_model(cls(read_target_options(cls, options)), load, defaults) or load.model
 
 
 @pytest.mark.parametrize("name", SHIPPED)
-def test_show_prints_every_model_with_its_place_in_the_manual(name, capsys):
+def test_show_prints_every_promise_with_its_source(name, capsys):
     promises = find("targets", name).promises
     assert promises
     assert show_command(name, "store", as_json=False) == 0
@@ -36,18 +36,18 @@ def test_show_prints_every_model_with_its_place_in_the_manual(name, capsys):
     for promise in promises:
         assert promise.source and promise.says and promise.source in shown and promise.model in shown
         assert not promise.model or model_named(promise.model)
-        assert set(promise.subjects) <= {OBJECTS, TRANSACTIONS, *names("workloads")}
+        assert set(promise.subjects) <= {OBJECTS, TRANSACTIONS, *list_registered("workloads")}
 
 
-@pytest.mark.parametrize("name", STORES)
-def test_a_row_applies_whatever_the_options_are(name):
+@pytest.mark.parametrize("name", NON_SQL_TARGETS)
+def test_some_promise_applies_to_every_option_combination(name):
     cls = find("targets", name)
     deciding = sorted({option for promise in cls.promises for option in promise.when})
     used = []
     for values in itertools.product(*(cls.options[option].choices for option in deciding)):
-        target = cls(target_options(cls, dict(zip(deciding, values, strict=True))))
+        target = cls(read_target_options(cls, dict(zip(deciding, values, strict=True))))
         assert target.promise(OBJECTS).source.startswith("https://")
-        used += [target.promise(subject) for subject in (OBJECTS, TRANSACTIONS, *names("workloads"))]
+        used += [target.promise(subject) for subject in (OBJECTS, TRANSACTIONS, *list_registered("workloads"))]
     assert all(promise in used for promise in cls.promises), "a row is hidden by an earlier one"
 
 
@@ -73,7 +73,7 @@ def test_a_run_expects_what_the_manual_promises(target, workload, options, model
     assert expected_model(target, workload, **options) == model
 
 
-def test_a_users_target_may_name_no_model_or_override_model():
+def test_user_target_may_omit_or_override_model():
     class Silent(Target):
         name = "silent"
 
@@ -89,7 +89,7 @@ def test_a_users_target_may_name_no_model_or_override_model():
 
 
 @pytest.mark.parametrize(("name", "reads"), [("etcd", "serializable"), ("nats", "any"), ("redis", "own"), ("zookeeper", "plain")])
-async def test_an_invalid_verdict_says_that_the_manual_documents_stale_reads_that_were_asked_for(name, reads, tmp_path):
+async def test_invalid_verdict_notes_that_requested_stale_reads_are_documented(name, reads, tmp_path):
     cls = find("targets", name)
     for options, valid, warned in (({"reads": reads}, False, True), ({"reads": reads}, True, False), ({}, False, False)):
         events, results = [], SimpleNamespace(valid=valid)

@@ -13,50 +13,50 @@ from splitbrain.targets.quorum_runtime import kind_gset
 from splitbrain.targets.quorum_runtime.quorum import Failure
 from splitbrain.targets.quorum_store.node import kind_lww
 from testkit import virtual_time
-from tests.targets.nodes_in_memory import asked, cluster
+from tests.targets.nodes_in_memory import call_node, make_lossy_cluster
 
 SEED = random.Random(1)
 VALUES = [1, True, 1.0, "1", [1], [True], [1.0], {"a": 1}, {"a": True}, None]
 
 
 @pytest.mark.parametrize("options", [{"mode": "paxos", "lease": 1.0, "fencing": True}, {"mode": "lww"}], ids=["paxos", "lww"])
-async def test_values_that_python_takes_for_equal_are_different_ones(tmp_path, options):
-    node = cluster(tmp_path, SEED, loss=0.0, **options)["n1"]
+async def test_values_that_python_considers_equal_are_distinct(tmp_path, options):
+    node = make_lossy_cluster(tmp_path, SEED, loss=0.0, **options)["n1"]
     for old in VALUES:
         for new in VALUES:
-            await asked(node, "write", key="k", value=old)
-            assert await asked(node, "cas", key="k", old=new, new="changed") is (old is new)
+            await call_node(node, "write", key="k", value=old)
+            assert await call_node(node, "cas", key="k", old=new, new="changed") is (old is new)
 
 
-async def test_with_one_token_every_write_counts_and_what_was_there_before_is_kept(tmp_path):
-    node = cluster(tmp_path, SEED, loss=0.0, mode="paxos", lease=1.0, fencing=True)["n1"]
-    await asked(node, "write", key="k", value={"value": 7})
-    assert await asked(node, "read", key="k", token=1) == {"value": 7}
+async def test_fenced_register_keeps_its_earlier_value_and_accepts_repeated_writes(tmp_path):
+    node = make_lossy_cluster(tmp_path, SEED, loss=0.0, mode="paxos", lease=1.0, fencing=True)["n1"]
+    await call_node(node, "write", key="k", value={"value": 7})
+    assert await call_node(node, "read", key="k", token=1) == {"value": 7}
     for value in VALUES:
-        await asked(node, "write", key="k", value=value, token=1)
-        assert repr(await asked(node, "read", key="k", token=1)) == repr(value)
+        await call_node(node, "write", key="k", value=value, token=1)
+        assert repr(await call_node(node, "read", key="k", token=1)) == repr(value)
 
 
-async def test_what_cannot_be_written_fails_alone(tmp_path):
+async def test_unencodable_entry_fails_without_affecting_its_batch(tmp_path):
     # The sum of two has too many digits for Python to encode. An increment that never ended would block all others.
-    node = cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
+    node = make_lossy_cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
     amounts = [1, 9 * 10**4299, 9 * 10**4299, 1]
-    ends = await asyncio.wait_for(asyncio.gather(*(asked(node, "count", name="c", amount=n) for n in amounts), return_exceptions=True), 5)
+    ends = await asyncio.wait_for(asyncio.gather(*(call_node(node, "count", name="c", amount=n) for n in amounts), return_exceptions=True), 5)
     assert [type(end) for end in ends] == [type(None), type(None), ValueError, type(None)]
 
 
-async def test_a_count_that_is_refused_counts_nothing(tmp_path):
-    node = cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
+async def test_refused_increment_has_no_effect(tmp_path):
+    node = make_lossy_cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
     for wrong in ({"amount": 5, "n": 99}, {"amount": 1.5}, {"amount": True}, {"amount": "1"}):
         with pytest.raises(Failure) as refused:
-            await asked(node, "count", name="c", **wrong)
+            await call_node(node, "count", name="c", **wrong)
         assert refused.value.definite
-    await asked(node, "count", name="c", amount=1)
-    assert await asked(node, "value", name="c") == 1
+    await call_node(node, "count", name="c", amount=1)
+    assert await call_node(node, "value", name="c") == 1
 
 
-async def test_a_read_repairs_all_that_a_replica_lacks_by_one_message(tmp_path):
-    nodes = cluster(tmp_path, SEED, loss=0.0, removable=True, r=3, w=3, read_repair="blocking")
+async def test_read_repair_sends_all_missing_cells_in_one_message(tmp_path):
+    nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, removable=True, r=3, w=3, read_repair="blocking")
     elements = [f'"{number}"' for number in range(200)]
     for name in ("n1", "n2"):
         for element in elements:
@@ -68,29 +68,29 @@ async def test_a_read_repairs_all_that_a_replica_lacks_by_one_message(tmp_path):
         return await took(message)
 
     nodes["n3"].as_replica = counted
-    assert sorted(await asked(nodes["n1"], "elements", name="s")) == sorted(elements)
+    assert sorted(await call_node(nodes["n1"], "elements", name="s")) == sorted(elements)
     assert len(nodes["n3"].cells.keys("lww", "s\0")) == len(elements)
     assert told == ["scan", "join all"]
 
 
 @pytest.mark.parametrize("wrong", [{"n": 0}, {"n": 9}, {"r": 4}, {"w": "2"}, {"level": "MOST"}])
-async def test_a_level_that_there_is_not_is_refused_with_a_line_in_the_log(tmp_path, capsys, wrong):
-    node = cluster(tmp_path, SEED)["n1"]
+async def test_unknown_level_is_refused_and_logged(tmp_path, capsys, wrong):
+    node = make_lossy_cluster(tmp_path, SEED)["n1"]
     with pytest.raises(Failure) as refused:
-        await asked(node, "write", key="k", value=1, **wrong)
+        await call_node(node, "write", key="k", value=1, **wrong)
     assert refused.value.definite
     assert f"n1: refused: {refused.value}" in capsys.readouterr().err
 
 
-async def test_a_round_of_repair_can_be_asked_for(tmp_path):
-    nodes = cluster(tmp_path, SEED, loss=0.0, repair=3600.0)
+async def test_repair_round_can_be_requested(tmp_path):
+    nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, repair=3600.0)
     await nodes["n2"].cells.join("lww", "k", kind_lww.write([1, "n2", 1, 1], "missed"))
-    done = await asked(nodes["n1"], "round", what="repair")
+    done = await call_node(nodes["n1"], "round", what="repair")
     assert done["cells repaired"] in (1, 2)  # n3 lacks it, too, and is compared before n2 or after it
     assert nodes["n1"].cells.get("lww", "k")[1] == "missed"
 
 
-def test_every_request_of_clients_is_described(tmp_path):
+def test_every_client_operation_is_documented(tmp_path):
     protocol = (Path(__file__).parents[2] / "docs" / "patterns.md").read_text().partition("## The protocol")[2].partition("\n## ")[0]
     described = {op for line in protocol.splitlines() if line.startswith("| `") for op in re.findall(r"`(\w+) {", line.split(" | ")[0])}
     every = (
@@ -100,30 +100,30 @@ def test_every_request_of_clients_is_described(tmp_path):
         {"events": "consensus", "projections": "wait"},
         {"mode": "paxos", "lease": 1.0},
     )
-    nodes = [cluster(tmp_path / str(number), SEED, **options)["n1"] for number, options in enumerate(every)]
+    nodes = [make_lossy_cluster(tmp_path / str(number), SEED, **options)["n1"] for number, options in enumerate(every)]
     assert described == {op for node in nodes for op in node.client_ops}
 
 
-async def test_with_a_chance_some_reads_repair_and_the_others_do_not(tmp_path, monkeypatch):
-    nodes = cluster(tmp_path, SEED, loss=0.0, r=2, read_repair="0.3")
+async def test_probabilistic_read_repair_repairs_only_some_reads(tmp_path, monkeypatch):
+    nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, r=2, read_repair="0.3")
     drawn = [number / 100 for number in range(100)]
     monkeypatch.setattr("splitbrain.targets.quorum_runtime.read_repair.random.random", lambda: drawn[number])
     for number in range(len(drawn)):
         for name in ("n1", "n2"):
             await nodes[name].cells.join("lww", f"k{number}", kind_lww.write([1, "n1", 1, 1], number))
-        assert await asked(nodes["n1"], "read", key=f"k{number}") == number
+        assert await call_node(nodes["n1"], "read", key=f"k{number}") == number
     await until(lambda: len(nodes["n3"].cells.keys("lww", "k")) >= 30)
     await asyncio.sleep(0.05)  # no other hint is in flight
     assert sorted(nodes["n3"].cells.keys("lww", "k")) == sorted(f"k{number}" for number in range(30))
 
 
-async def test_of_two_reads_of_an_atomic_set_at_once_one_has_all_that_the_other_has(tmp_path):
-    nodes = cluster(tmp_path, random.Random(3), loss=0.2, mode="abd")
+async def test_concurrent_reads_of_an_atomic_set_are_ordered_by_inclusion(tmp_path):
+    nodes = make_lossy_cluster(tmp_path, random.Random(3), loss=0.2, mode="abd")
     for number in range(300):
         name = f"s{number}"
         for node, element in (("n1", "here"), ("n3", "there")):  # adds of two clients that died midway
             await nodes[node].cells.join("gset", name, kind_gset.write(element))
-        answers = await asyncio.gather(*(asked(nodes[node], "elements", name=name) for node in nodes), return_exceptions=True)
+        answers = await asyncio.gather(*(call_node(nodes[node], "elements", name=name) for node in nodes), return_exceptions=True)
         seen = sorted((set(answer) for answer in answers if not isinstance(answer, Failure)), key=len)
         assert all(one <= other for one, other in pairwise(seen)), (name, answers)
 
@@ -136,8 +136,8 @@ async def until(true):
         await asyncio.sleep(0.01)
 
 
-async def test_a_hint_goes_to_its_node_and_is_forgotten(tmp_path):
-    nodes = cluster(tmp_path, SEED, loss=0.0, hints=True)
+async def test_hint_is_delivered_and_then_deleted(tmp_path):
+    nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, hints=True)
     node, state = nodes["n1"], [[1, "n1", 1, 1], "missed", False]
     for wrong in (
         {"op": "hint", "to": "n9", "kind": "lww", "key": "k", "state": state},
@@ -154,44 +154,44 @@ async def test_a_hint_goes_to_its_node_and_is_forgotten(tmp_path):
     handing.cancel()
 
 
-async def test_the_grace_of_a_tombstone_begins_with_the_last_delete(tmp_path):
-    node, grace = cluster(tmp_path, SEED, loss=0.0, grace=0.3)["n1"], 0.3
+async def test_tombstone_grace_starts_at_the_last_delete(tmp_path):
+    node, grace = make_lossy_cluster(tmp_path, SEED, loss=0.0, grace=0.3)["n1"], 0.3
     forgetting = asyncio.ensure_future(node.repeat_round("tombstones"))
     end = time.monotonic() + grace
     while (last := time.monotonic()) < end:
-        await asked(node, "delete", key="k")
-        await asked(node, "write", key="k", value=1)
-    await asked(node, "delete", key="k")
+        await call_node(node, "delete", key="k")
+        await call_node(node, "write", key="k", value=1)
+    await call_node(node, "delete", key="k")
     await until(lambda: not node.cells.keys("lww"))
     assert time.monotonic() - last >= grace
     forgetting.cancel()
 
 
 @pytest.mark.parametrize("stamps", ["lamport", "hlc"])
-async def test_who_has_seen_an_element_removes_it_whatever_its_node_counted_before(tmp_path, stamps):
-    nodes = cluster(tmp_path, SEED, loss=0.0, removable=True, stamps=stamps)
+async def test_remove_after_a_read_gets_a_greater_timestamp(tmp_path, stamps):
+    nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, removable=True, stamps=stamps)
     nodes["n2"].wall = lambda: time.time() + 60
     for _ in range(3):
-        await asked(nodes["n2"], "add", name="s", element=1, level="LOCAL")
-    assert await asked(nodes["n1"], "elements", name="s", level="ALL") == [1]
-    await asked(nodes["n1"], "remove", name="s", element=1, level="ALL")
-    assert await asked(nodes["n1"], "elements", name="s", level="ALL") == []
+        await call_node(nodes["n2"], "add", name="s", element=1, level="LOCAL")
+    assert await call_node(nodes["n1"], "elements", name="s", level="ALL") == [1]
+    await call_node(nodes["n1"], "remove", name="s", element=1, level="ALL")
+    assert await call_node(nodes["n1"], "elements", name="s", level="ALL") == []
 
 
-def test_nodes_do_not_give_each_other_tombstones_for_ever(tmp_path):
+def test_nodes_do_not_exchange_tombstones_forever(tmp_path):
     """Each node deletes a tombstone a little later than the others, which must not get it back for another grace period."""
 
     async def forgotten():
-        nodes = cluster(tmp_path, SEED, loss=0.0, removable=True, grace=1.0, repair=0.2, read_repair="background")
+        nodes = make_lossy_cluster(tmp_path, SEED, loss=0.0, removable=True, grace=1.0, repair=0.2, read_repair="background")
         for node in nodes.values():
             await asyncio.sleep(0.07)
             for name in node.rounds:
                 node.replicas.start(node.repeat_round(name))
-        await asked(nodes["n1"], "remove", name="s", element=1, level="ALL")
+        await call_node(nodes["n1"], "remove", name="s", element=1, level="ALL")
         assert all(node.cells.keys("lww") for node in nodes.values())
         for _ in range(40):
             await asyncio.sleep(0.1)
-            await asked(nodes["n2"], "elements", name="s")
+            await call_node(nodes["n2"], "elements", name="s")
         return [node.cells.keys("lww") for node in nodes.values()]
 
     assert virtual_time.run(forgotten) == [[], [], []]

@@ -5,14 +5,14 @@ import json
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import declared_options
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT
 from tests.targets.lab import Lab, Links, LossySite
-from tests.targets.quorum_helpers import held, on
+from tests.targets.quorum_helpers import wait_for_local_value, with_options
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -38,23 +38,23 @@ async def missed_by_n3(lab):
     lab.links.cut = set()
 
 
-@on()
+@with_options()
 async def test_without_any_repair_a_replica_that_missed_a_write_stays_behind(lab):
     await missed_by_n3(lab)
     assert not {"hints", "kind_hint", "read_repair", "repair"} & set((await (await lab.client("n1")).status())["files"])
     assert await (await lab.client("n1")).read("k", ext={"level": "ALL"}) == 1
-    assert await held(lab, "n3", "k", 1, within_s=1.0) is None
+    assert await wait_for_local_value(lab, "n3", "k", 1, within_s=1.0) is None
 
 
-@on(hints=True)
+@with_options(hints=True)
 async def test_hints_are_handed_over_when_the_replica_is_back(lab):
     assert {"hints", "kind_hint"} <= set((await (await lab.client("n1")).status())["files"])
     await missed_by_n3(lab)
-    assert await held(lab, "n3", "k", 1) == 1
+    assert await wait_for_local_value(lab, "n3", "k", 1) == 1
 
 
-@on(hints=True)
-async def test_hints_survive_a_crash_of_their_keeper(lab):
+@with_options(hints=True)
+async def test_hints_survive_a_crash_of_the_node_that_holds_them(lab):
     lab.links.isolate("n3")
     await (await lab.client("n1")).write("k", 1)
     await asyncio.sleep(1.3)
@@ -62,20 +62,20 @@ async def test_hints_survive_a_crash_of_their_keeper(lab):
     lab.start("n1")
     lab.links.cut = set()
     await lab.ready()
-    assert await held(lab, "n3", "k", 1) == 1
+    assert await wait_for_local_value(lab, "n3", "k", 1) == 1
 
 
-@on(hints=True, hint_ttl=0.1)
+@with_options(hints=True, hint_ttl=0.1)
 async def test_expired_hints_are_forgotten(lab):
     await missed_by_n3(lab)
-    assert await held(lab, "n3", "k", 1, within_s=1.0) is None
+    assert await wait_for_local_value(lab, "n3", "k", 1, within_s=1.0) is None
 
 
-@on(read_repair="background")
-async def test_a_read_repairs_behind_its_answer(lab):
+@with_options(read_repair="background")
+async def test_background_read_repair_updates_a_stale_replica(lab):
     await missed_by_n3(lab)
     await (await lab.client("n1")).read("k")
-    assert await held(lab, "n3", "k", 1) == 1
+    assert await wait_for_local_value(lab, "n3", "k", 1) == 1
 
 
 @pytest.mark.parametrize("lab", [{"mode": "lww", "r": 3, "w": 3, "read_repair": "blocking"}], indirect=True)
@@ -93,7 +93,7 @@ REPAIRED = {"mode": "lww", "r": 2, "w": 2, "removable": True, "read_repair": "bl
 
 
 @pytest.mark.parametrize("lab", [REPAIRED, {**REPAIRED, "adds_win": True}], indirect=True)
-async def test_what_one_read_of_a_set_showed_the_next_one_does_not_miss(lab):
+async def test_blocking_repair_makes_set_reads_monotonic(lab):
     lab.links.isolate("n1")
     with pytest.raises(Exception, match="may still take effect"):
         await (await lab.client("n1")).add("s", 1)
@@ -104,8 +104,8 @@ async def test_what_one_read_of_a_set_showed_the_next_one_does_not_miss(lab):
     assert await (await lab.client("n2")).elements("s") == [1]
 
 
-@on(removable=True, read_repair="background")
-async def test_a_read_of_a_set_repairs_each_element_behind_its_answer(lab):
+@with_options(removable=True, read_repair="background")
+async def test_background_read_repair_updates_each_set_element(lab):
     client = await lab.client("n1")
     lab.links.isolate("n3")
     for element in range(3):
@@ -114,11 +114,11 @@ async def test_a_read_of_a_set_repairs_each_element_behind_its_answer(lab):
     lab.links.cut = set()
     await client.elements("s")
     for element in range(3):
-        assert await held(lab, "n3", f"s\0{element}", element) == element
+        assert await wait_for_local_value(lab, "n3", f"s\0{element}", element) == element
 
 
-@on(nodes=3, n=2, r=2, w=2, hints=True, sloppy=True)
-async def test_a_sloppy_quorum_goes_on_without_the_replicas_and_hands_over_later(lab):
+@with_options(nodes=3, n=2, r=2, w=2, hints=True, sloppy=True)
+async def test_sloppy_quorum_writes_without_the_replicas_and_hands_over_later(lab):
     names = [node.name for node in lab.site.nodes]
     key = next(f"k{i}" for i in range(100) if "n1" not in Ring(names).order(f"k{i}")[:2])
     first, second = Ring(names).order(key)[:2]
@@ -126,12 +126,12 @@ async def test_a_sloppy_quorum_goes_on_without_the_replicas_and_hands_over_later
     await (await lab.client("n1")).write(key, "through a stand-in")
     assert key not in await (await lab.client(second)).dump()
     lab.links.cut = set()
-    assert await held(lab, first, key, "through a stand-in") == "through a stand-in"
-    assert await held(lab, second, key, "through a stand-in") == "through a stand-in"
+    assert await wait_for_local_value(lab, first, key, "through a stand-in") == "through a stand-in"
+    assert await wait_for_local_value(lab, second, key, "through a stand-in") == "through a stand-in"
 
 
 @pytest.mark.parametrize("lab", [{"mode": "lww", "stamps": stamps} for stamps in ("lamport", "hlc")], indirect=True)
-async def test_logical_stamps_order_what_was_seen_whatever_the_clocks_say(lab):
+async def test_logical_timestamps_keep_causal_order_despite_clock_skew(lab):
     for node in lab.site.nodes:
         reader, writer = await asyncio.open_connection(lab.site.listen(node), PORT)
         state = [[1 << 70, "n3", 1, 1], "early", False]
@@ -143,8 +143,8 @@ async def test_logical_stamps_order_what_was_seen_whatever_the_clocks_say(lab):
     assert await client.read("k") == "late"
 
 
-@on()
-async def test_levels(lab):
+@with_options()
+async def test_named_consistency_levels_work(lab):
     client = await lab.client("n1")
     await client.write("k", 1, ext={"level": "ALL"})
     lab.links.isolate("n1")
@@ -201,8 +201,8 @@ async def test_counters_lose_nothing(lab):
     assert await clients[1].value("c") == 19
 
 
-@on(sessions="all", stamps="hlc")
-async def test_a_session_never_goes_back_whichever_node_it_asks(lab):
+@with_options(sessions="all", stamps="hlc")
+async def test_session_reads_are_monotonic_across_nodes(lab):
     session = {}
 
     async def at(node):
@@ -211,7 +211,7 @@ async def test_a_session_never_goes_back_whichever_node_it_asks(lab):
         return client
 
     await (await at("n1")).write("k", "old")
-    assert await held(lab, "n3", "k", "old") == "old"
+    assert await wait_for_local_value(lab, "n3", "k", "old") == "old"
     lab.links.isolate("n3")
     await (await at("n1")).write("k", "new")
     with pytest.raises(Definite, match="recent enough for this session"):
@@ -224,10 +224,10 @@ async def test_a_session_never_goes_back_whichever_node_it_asks(lab):
     assert await (await at("n3")).read("k") == "new"
 
 
-@on(repair=0.3)
-async def test_a_full_repair_finds_what_nobody_reads(lab):
+@with_options(repair=0.3)
+async def test_full_repair_fixes_keys_that_are_never_read(lab):
     await missed_by_n3(lab)
-    assert await held(lab, "n3", "k", 1) == 1
+    assert await wait_for_local_value(lab, "n3", "k", 1) == 1
 
 
 REMOVABLE = {"removable": True, "repair": 0.3}
@@ -244,13 +244,13 @@ async def removed_while_n3_was_away(lab):
     return await client.elements("s", ext={"level": "ALL"})
 
 
-@on(**REMOVABLE, grace=0.3)
+@with_options(**REMOVABLE, grace=0.3)
 async def test_a_tombstone_forgotten_too_early_brings_the_element_back(lab):
     assert await removed_while_n3_was_away(lab) == [1]
 
 
-@on(**REMOVABLE, grace=3600.0)
-async def test_a_remembered_tombstone_does_not(lab):
+@with_options(**REMOVABLE, grace=3600.0)
+async def test_kept_tombstone_keeps_the_element_removed(lab):
     assert await removed_while_n3_was_away(lab) == []
 
 
@@ -281,8 +281,8 @@ def test_the_ring_spreads_keys_evenly_and_a_new_node_takes_only_from_its_neighbo
         ({"mode": "abd", "causal": True}, "causal=True is for mode lww, not abd"),
     ],
 )
-def test_options_that_do_not_fit_are_refused(tmp_path, given, says):
+def test_invalid_options_are_refused(tmp_path, given, says):
     site = LossySite(tmp_path)
-    site.target = QuorumStore(read_options(declared_options(QuorumStore), given, "target quorum_store"))
+    site.target = QuorumStore(read_options(get_declared_options(QuorumStore), given, "target quorum_store"))
     with pytest.raises(UsageError, match=says):
         site.target.service(site.nodes[0], site)

@@ -9,21 +9,21 @@ import zlib
 import pytest
 
 from splitbrain.checkers.linearizable import LinearizableRegister
-from splitbrain.harness.capabilities import CasRegister, Counter, Register, RemovableSet, Replica, Set, missing
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import declared_options
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Counter, Register, RemovableSet, Replica, Set, missing
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
 from splitbrain.workloads.register import RegisterWorkload
-from tests.targets.lab import Lab, Links, LoopbackSite, LossySite, drive
+from tests.targets.lab import Lab, Links, LoopbackSite, LossySite, run_workload
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 
 def options(**given):
-    return read_options(declared_options(QuorumStore), given, "target quorum_store")
+    return read_options(get_declared_options(QuorumStore), given, "target quorum_store")
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ LWW = {"mode": "lww", "r": 1, "w": 1}
 MANY = {"hints": True, "repair": 0.2, "counters": "crdt", "siblings": "vectors", "removable": True, "adds_win": True}
 
 
-def judged(history):
+def check_linearizable(history):
     return LinearizableRegister().check(history, CheckContext(expected="linearizable"))
 
 
@@ -68,9 +68,9 @@ async def chaos_of_links_and_kills(lab, seconds, seed):
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-async def test_atomic_registers_hold_under_lost_messages_cuts_and_kills(lab, tmp_path, seed):
-    history = await drive(lab, RegisterWorkload, tmp_path, 4, chaos=lambda: chaos_of_links_and_kills(lab, 3.5, seed))
-    verdict = judged(history)
+async def test_atomic_registers_hold_under_message_loss_partitions_and_kills(lab, tmp_path, seed):
+    history = await run_workload(lab, RegisterWorkload, tmp_path, 4, chaos=lambda: chaos_of_links_and_kills(lab, 3.5, seed))
+    verdict = check_linearizable(history)
     assert (
         lab.links.dropped > 20 and count(history, "ok", "write") > 5 and count(history, "ok", "read") > 5
     )  # a busy machine completes few operations
@@ -78,14 +78,14 @@ async def test_atomic_registers_hold_under_lost_messages_cuts_and_kills(lab, tmp
 
 
 @pytest.mark.parametrize("lab", [LWW], indirect=True)
-async def test_one_replica_a_request_is_caught_within_seconds(lab, tmp_path):
+async def test_r1_w1_is_found_nonlinearizable_within_seconds(lab, tmp_path):
     async def cut():
         await asyncio.sleep(0.5)
         lab.links.isolate("n1")
         await asyncio.sleep(1.0)
         lab.links.cut = set()
 
-    verdict = judged(await drive(lab, RegisterWorkload, tmp_path, 2, rate=200, chaos=cut))
+    verdict = check_linearizable(await run_workload(lab, RegisterWorkload, tmp_path, 2, rate=200, chaos=cut))
     assert verdict.valid is False
     assert {anomaly.type for anomaly in verdict.anomalies} == {"nonlinearizable"}
 
@@ -139,7 +139,7 @@ async def test_a_torn_tail_is_cut_off_and_damage_in_the_middle_is_refused(lab, t
     assert "is damaged, but intact lines follow" in lab.log("n1").splitlines()[-1]
 
 
-async def test_without_a_majority_it_answers_nothing_and_says_what_is_certain(lab):
+async def test_requests_fail_without_a_majority_and_say_if_that_is_definite(lab):
     client = await lab.client("n1")
     await client.write("k", 1)
     lab.links.isolate("n1")
@@ -159,7 +159,7 @@ async def test_without_a_majority_it_answers_nothing_and_says_what_is_certain(la
 
 
 @pytest.mark.parametrize("lab", [{"mode": "lww", "w": 2, "r": 1}], indirect=True)
-async def test_a_write_that_lacks_answers_is_indeterminate_and_a_request_may_say_how_many_it_wants(lab):
+async def test_write_without_enough_answers_is_indefinite_and_requests_can_set_quorums(lab):
     client = await lab.client("n1")
     lab.links.isolate("n1")
     with pytest.raises(Indefinite, match="it may still take effect: 1 of the 2"):
@@ -201,7 +201,7 @@ async def test_a_refused_connection_is_definite_and_a_silent_node_is_not(lab):
         await lab.client("n3")
 
 
-async def test_connections_come_back_soon_after_a_cut(lab):
+async def test_connections_recover_soon_after_a_partition(lab):
     client = await lab.client("n1")
     lab.links.isolate("n1")
     with pytest.raises(Definite):
@@ -221,7 +221,7 @@ async def test_reads_of_a_set_agree_whichever_node_answers(lab):
     assert await clients[0].elements("other") == []
 
 
-async def test_nonsense_gets_an_error_and_a_line_in_the_log(lab):
+async def test_invalid_request_gets_an_error_and_a_log_line(lab):
     host = lab.site.listen(lab.site.nodes[0])
     for nonsense, says in (
         (b"hello\n", "this is not JSON"),
@@ -261,7 +261,7 @@ SETTINGS = {
 
 
 @pytest.mark.parametrize("lab", SETTINGS.values(), ids=SETTINGS, indirect=True)
-async def test_no_message_however_wrong_stops_a_node_or_what_others_wrote(lab):
+async def test_malformed_messages_neither_stop_a_node_nor_damage_data(lab):
     rng, client = random.Random(7), await lab.client("n1")
     await client.write("kept", 1)
     reader, writer = await asyncio.open_connection(lab.site.listen(lab.site.nodes[0]), PORT)
@@ -288,7 +288,7 @@ async def test_no_message_however_wrong_stops_a_node_or_what_others_wrote(lab):
     assert "failed, restart the node" not in lab.log("n1") + lab.log("n2") + lab.log("n3")
 
 
-async def test_an_endless_line_ends_its_connection_with_a_word(lab, monkeypatch):
+async def test_overlong_line_closes_the_connection_with_an_error(lab, monkeypatch):
     reader, writer = await asyncio.open_connection(lab.site.listen(lab.site.nodes[0]), PORT)
     writer.write(b"x" * ((1 << 26) + 100))
     assert "longer than" in json.loads(await asyncio.wait_for(reader.readline(), 20))["error"]
@@ -305,7 +305,7 @@ async def test_an_endless_line_ends_its_connection_with_a_word(lab, monkeypatch)
         ({"mode": "raft"}, 3, "lww|abd"),
     ],
 )
-def test_options_that_do_not_fit_are_refused(tmp_path, given, nodes, says):
+def test_invalid_options_are_refused(tmp_path, given, nodes, says):
     site = LoopbackSite(tmp_path, nodes)
 
     def configured():
@@ -317,7 +317,7 @@ def test_options_that_do_not_fit_are_refused(tmp_path, given, nodes, says):
     assert says in str(refused.value)
 
 
-def test_capabilities():
+def test_client_capabilities_match_the_options():
     assert not missing(QuorumClient, Register) and not missing(QuorumClient, Set) and not missing(QuorumClient, Replica)
     of = {mode: QuorumStore(options(mode=mode)).client_class() for mode in ("lww", "abd", "paxos")}
     assert missing(of["abd"], CasRegister) == ["cas"]  # quorums of registers cannot agree on a cas

@@ -11,14 +11,14 @@ from itertools import combinations, pairwise
 
 import pytest
 
-from splitbrain.harness.errors import Definite, UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.target import declared_options
+from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.nemeses.agent.clock import vdso
-from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
+from splitbrain.targets.quorum_runtime.intervals import Interval, agreed_interval
 from splitbrain.targets.quorum_store import QuorumStore
 from splitbrain.targets.quorum_store.client import PORT
-from splitbrain.targets.quorum_store.node.lines import DRIFT, Line
+from splitbrain.targets.quorum_store.node.lines import DRIFT, Timeline
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -41,16 +41,16 @@ async def lab(tmp_path, request):
         made.kill()
 
 
-def on(base, **options):
+def with_options(base, **options):
     return pytest.mark.parametrize("lab", [{**base, **options}], indirect=True)
 
 
 def skew(lab, node, seconds):
     """Set the node's wall clock this many seconds ahead."""
-    vdso.apply(lab.processes[node].pid, vdso.Params(offset=round(seconds * 1e9)), 1)
+    vdso.install_patch(lab.processes[node].pid, vdso.Params(offset=round(seconds * 1e9)), 1)
 
 
-def start_wrong(lab, seconds, *names):
+def restart_skewed(lab, seconds, *names):
     """Restart these nodes with clocks that are this many seconds ahead from their very start."""
     service = lab.target.service
 
@@ -85,7 +85,7 @@ async def raw(lab, node, request):
     return answer
 
 
-def test_intervals_meet_from_the_first_to_the_last_point_that_enough_of_them_share():
+def test_agreed_interval_spans_the_points_that_enough_intervals_share():
     met = 0
     for seed in range(2000):
         rng = random.Random(seed)
@@ -94,13 +94,13 @@ def test_intervals_meet_from_the_first_to_the_last_point_that_enough_of_them_sha
         shared = [(max(i.low for i in some), min(i.high for i in some)) for some in combinations(given, need)]
         shared = [(low, high) for low, high in shared if low <= high]
         want = Interval(min(low for low, _ in shared), max(high for _, high in shared)) if shared else None
-        assert meeting(given, need) == want, (given, need)
+        assert agreed_interval(given, need) == want, (given, need)
         met += want is not None
     assert 500 < met < 1900
 
 
-def test_round_trips_bound_an_offset_whatever_their_delays_and_the_shortest_is_kept():
-    ours, kept = Line(), 0
+def test_round_trips_bound_the_offset_and_the_shortest_is_kept():
+    ours, kept = Timeline(), 0
     for seed in range(500):
         rng = random.Random(seed)
         ahead, seen, widths, sent = rng.uniform(-2, 2), None, [], time.monotonic() - 10
@@ -119,7 +119,7 @@ def test_round_trips_bound_an_offset_whatever_their_delays_and_the_shortest_is_k
     assert kept > 300
 
 
-async def works(lab, *names):
+async def wait_until_writable(lab, *names):
     """Wait until these nodes have compared their clocks and accept writes, without any client's measurement."""
 
     async def taken():
@@ -129,10 +129,10 @@ async def works(lab, *names):
     await until(taken)
 
 
-@on(LWW, skew_bound=0.05, skew_refuse=True)
-async def test_a_node_refuses_its_own_clock_from_the_moment_that_it_is_wrong(lab):
+@with_options(LWW, skew_bound=0.05, skew_refuse=True)
+async def test_node_refuses_its_clock_as_soon_as_it_is_wrong(lab):
     first, second = await lab.client("n1"), await lab.client("n2")
-    await works(lab, "n1", "n2")
+    await wait_until_writable(lab, "n1", "n2")
     for wrong, says in ((0.5, r"\+0\.[45]"), (-0.5, r"-0\.[45]")):
         skew(lab, "n1", wrong)
         refused = await raw(lab, "n1", {"op": "write", "key": "k", "value": 2})
@@ -147,7 +147,7 @@ async def test_a_node_refuses_its_own_clock_from_the_moment_that_it_is_wrong(lab
             return shown and abs(shown[0] - wrong * 1e3) < 60 and "alarm: the clock of n1" in lab.log("n2")
 
         await until(seen)
-    vdso.remove(lab.processes["n1"].pid)
+    vdso.remove_patch(lab.processes["n1"].pid)
     await first.write("k", 3)
     await until(lambda: asyncio.sleep(0, "the clock of n1 is right again" in lab.log("n2")))
     wrong_clock = "not two numbers of seconds"
@@ -155,9 +155,9 @@ async def test_a_node_refuses_its_own_clock_from_the_moment_that_it_is_wrong(lab
         assert says in (await raw(lab, "n1", {"op": "read", "key": "k", "clock": nonsense}))["error"]
 
 
-@on(LWW, skew_bound=0.05, skew_refuse=True)
-async def test_clients_notice_a_majority_that_started_with_clocks_wrong_alike_and_no_slow_link(lab):
-    await works(lab, "n1", "n2")
+@with_options(LWW, skew_bound=0.05, skew_refuse=True)
+async def test_clients_detect_a_majority_skewed_from_the_start_and_tolerate_slow_links(lab):
+    await wait_until_writable(lab, "n1", "n2")
     near, far = await lab.client("n1"), await lab.client("n1")
     line = far._line
 
@@ -171,9 +171,9 @@ async def test_clients_notice_a_majority_that_started_with_clocks_wrong_alike_an
         await far.write("k", value)
     assert far.clock.offset(0).width() > 0.2 and await near.read("k") == 3
 
-    start_wrong(lab, 1.0, "n1", "n2")
+    restart_skewed(lab, 1.0, "n1", "n2")
     await lab.ready()
-    await works(lab, "n1", "n2")  # they agree with each other
+    await wait_until_writable(lab, "n1", "n2")  # they agree with each other
     near = await lab.client("n1")
     with pytest.raises(Definite, match=r"the clock of n1 is \+(0\.9|1\.0).* from this client's, the limit is 0.05 s: .* not sent"):
         await near.write("k", 4)
@@ -184,7 +184,7 @@ async def test_clients_notice_a_majority_that_started_with_clocks_wrong_alike_an
 
 
 @pytest.mark.parametrize(("lab", "wins"), [({**LWW}, "earlier"), ({**LWW, "uncertainty": 0.06}, "later")], indirect=["lab"])
-async def test_a_write_that_waits_for_its_time_is_before_those_that_follow(lab, wins):
+async def test_commit_wait_orders_a_write_before_later_ones(lab, wins):
     skew(lab, "n1", 0.05)
     skew(lab, "n2", -0.05)
     await (await lab.client("n1")).write("k", "earlier")
@@ -193,7 +193,7 @@ async def test_a_write_that_waits_for_its_time_is_before_those_that_follow(lab, 
 
 
 @pytest.mark.parametrize(("lab", "two"), [({**LOCKS}, True), ({**LOCKS, "lease_margin": 0.2}, False)], indirect=["lab"])
-async def test_a_lease_with_a_margin_has_one_holder_though_clocks_differ(lab, two):
+async def test_lease_with_a_margin_has_one_holder_despite_skew(lab, two):
     skew(lab, "n1", -0.19)
     one, other = await lab.client("n1"), await lab.client("n2")
     assert (await one.acquire("l")).value is True
@@ -216,8 +216,8 @@ async def test_a_lease_with_a_margin_has_one_holder_though_clocks_differ(lab, tw
     assert (await one.acquire("l")).ext["token"] == 3
 
 
-@on(LOCKS, fencing=True)
-async def test_an_old_token_is_refused_where_a_newer_one_was_and_nonsense_always(lab):
+@with_options(LOCKS, fencing=True)
+async def test_old_and_invalid_fencing_tokens_are_refused(lab):
     one, other = await lab.client("n1", timeout_s=5), await lab.client("n2", timeout_s=5)
     await one.acquire("l")
     assert [await one.use("l"), await one.use("l")] == [1, 2]
@@ -249,8 +249,8 @@ async def test_an_old_token_is_refused_where_a_newer_one_was_and_nonsense_always
         ({"mode": "lww", "lease": 1.0}, "lease=1.0 is for mode paxos, not lww"),
     ],
 )
-def test_options_that_do_not_fit_are_refused(tmp_path, given, says):
+def test_invalid_options_are_refused(tmp_path, given, says):
     site = LoopbackSite(tmp_path)
-    site.target = QuorumStore(read_options(declared_options(QuorumStore), given, "target quorum_store"))
+    site.target = QuorumStore(read_options(get_declared_options(QuorumStore), given, "target quorum_store"))
     with pytest.raises(UsageError, match=says):
         site.target.service(site.nodes[0], site)

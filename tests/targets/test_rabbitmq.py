@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.capabilities import AckQueue, client_of
-from splitbrain.harness.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.targets.rabbitmq import RabbitMQ, places, survey
+from splitbrain.harness.core.protocols.capabilities import AckQueue, client_of
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.targets.rabbitmq import RabbitMQ, topology, preflight
 from tests.targets.lab import Lab, LoopbackSite
 
 SERVER = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
@@ -58,7 +58,7 @@ async def test_elements_come_out_in_order_and_a_drain_takes_the_rest(lab):
     await other.close()
 
 
-async def test_what_is_not_acknowledged_comes_again_when_its_client_has_gone(lab):
+async def test_unacknowledged_message_is_redelivered_after_client_closes(lab):
     client, other = await lab.client("n1"), await lab.client("n1")
     queue = client_of(client, AckQueue)
     for value in ("kept", "given back"):
@@ -73,7 +73,7 @@ async def test_what_is_not_acknowledged_comes_again_when_its_client_has_gone(lab
     await other.close()
 
 
-async def test_who_reads_a_whole_queue_goes_on_with_the_next_call_and_keeps_others_out(lab):
+async def test_whole_queue_read_resumes_and_excludes_other_readers(lab):
     client, other = await lab.client("n1"), await lab.client("n1", timeout_s=0.3)
     await asyncio.gather(*(client.add("test-l", value) for value in range(20)))
     for read in (client.elements, client.drain):
@@ -89,7 +89,7 @@ async def test_who_reads_a_whole_queue_goes_on_with_the_next_call_and_keeps_othe
     await other.close()
 
 
-async def test_everybody_sees_the_whole_set(lab):
+async def test_concurrent_readers_all_see_whole_set(lab):
     clients = [await lab.client("n1", timeout_s=5.0) for _ in range(3)]
     for value in range(3):
         await clients[value].add("test-s", value)
@@ -98,8 +98,8 @@ async def test_everybody_sees_the_whole_set(lab):
         await client.close()
 
 
-async def test_only_a_runs_own_queues_are_removed(lab):
-    async with places.wire(lab.access("n1")) as connection:
+async def test_cleanup_removes_only_the_runs_queues(lab):
+    async with topology.connect(lab.access("n1")) as connection:
         await connection.declare("orders", "classic")
         await connection.publish("orders", b"12 apples")
         client = await lab.client("n1")
@@ -111,7 +111,7 @@ async def test_only_a_runs_own_queues_are_removed(lab):
         await client.close()
 
 
-async def test_nobody_is_let_in_with_a_wrong_password_or_virtual_host(lab):
+async def test_wrong_password_or_virtual_host_is_refused(lab):
     for option, error, says in (
         ({"password": "wrong"}, UsageError, "n1 refuses the login: .*ACCESS_REFUSED"),
         ({"vhost": "/shop"}, UsageError, "no virtual host /shop for this user"),
@@ -120,8 +120,8 @@ async def test_nobody_is_let_in_with_a_wrong_password_or_virtual_host(lab):
             await RabbitMQ({**lab.target.opt, **option}).survey(lab.site)
 
 
-async def test_without_an_answer_a_message_may_be_there_and_without_a_connection_it_is_not(lab, monkeypatch):
-    monkeypatch.setattr(survey, "ASK_S", 0.3)
+async def test_timeout_is_indefinite_and_failed_connection_is_definite(lab, monkeypatch):
+    monkeypatch.setattr(preflight, "QUERY_TIMEOUT_S", 0.3)
     client = await lab.client("n1", timeout_s=0.3)
     await client.enqueue("test-p", 1)
     lab.signal("n1")
@@ -139,7 +139,7 @@ async def test_without_an_answer_a_message_may_be_there_and_without_a_connection
     await other.close()
 
 
-async def test_a_stream_is_read_again_and_again_and_a_poll_is_empty_only_at_its_end(running):
+async def test_stream_can_be_reread_and_poll_is_empty_only_at_its_end(running):
     lab = Lab(RabbitMQ, running.site, queue="stream")
     client, other = await lab.client("n1"), await lab.client("n1")
     for value in range(1100):

@@ -7,17 +7,17 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.target import Node
-from splitbrain.targets.redis import Redis, client, places, start, survey, wire
-from splitbrain.targets.redis.places import ask, believers
-from splitbrain.targets.redis.wire import told
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.targets.redis import Redis, client, topology, start, preflight, connection
+from splitbrain.targets.redis.topology import ask, find_primaries
+from splitbrain.targets.redis.connection import classify_error
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(not shutil.which("redis-server"), reason="no redis-server here")]
 
 
-class _Alone:
+class _FirstNodeSite:
     """A site with only the first node."""
 
     def __init__(self, site):
@@ -34,7 +34,7 @@ async def lab(tmp_path):
     made.kill()
 
 
-async def test_it_serves_what_workloads_ask_for_and_tidies_up(lab):
+async def test_registers_sets_queues_and_transactions(lab):
     client = await lab.client("n2")  # a replica's: its writes go to the primary
     assert await client.read("t-r") is None
     await client.write("t-r", {"a": [1, "x y"]})
@@ -58,7 +58,7 @@ async def test_it_serves_what_workloads_ask_for_and_tidies_up(lab):
     await client.close()
 
 
-async def test_it_serves_locks_accounts_and_other_objects(lab):
+async def test_locks_accounts_and_other_objects(lab):
     one, other = await lab.client("n1"), await lab.client("n2")
     assert await one.acquire("t-k") and not await other.acquire("t-k") and await one.holds("t-k") and not await other.holds("t-k")
     assert [await one.use("t-k"), await one.use("t-k")] == [1, 2]
@@ -86,7 +86,7 @@ async def test_it_serves_locks_accounts_and_other_objects(lab):
     await other.close()
 
 
-async def test_a_replica_is_asked_for_what_it_holds_and_a_runs_keys_go_alone(lab):
+async def test_replica_dump_and_cleanup_cover_only_run_keys(lab):
     client = await lab.client("n1")
     await client.add("t-s", 2)
     await client.txn([["append", "t-l", 2], ["append", "t-l", 1]])
@@ -101,16 +101,16 @@ async def test_a_replica_is_asked_for_what_it_holds_and_a_runs_keys_go_alone(lab
     await replica.close()
 
 
-async def test_nobody_reads_at_a_replica_that_a_sentinel_takes_for_the_primary(lab, monkeypatch):
+async def test_replica_wrongly_named_as_primary_is_refused(lab, monkeypatch):
     async def behind(access):
         return lab.site.nodes[1]
 
-    monkeypatch.setattr(client, "primary", behind)
+    monkeypatch.setattr(client, "locate_primary", behind)
     with pytest.raises(Definite, match="n2 was named as the primary, but answers: slave"):
         await lab.client("n1")
 
 
-async def test_without_a_run_all_keys_of_a_node_are_compared(lab):
+async def test_dump_outside_a_run_returns_all_keys(lab):
     lab.site.run_id = ""
     for words in (("SET", "a*", 1), ("HSET", "ab", "color", "red"), ("ZADD", "z", 2, "x"), ("XADD", "s", "1-1", "color", "red")):
         await ask(lab.access("n1"), *words)
@@ -126,7 +126,7 @@ async def test_without_a_run_all_keys_of_a_node_are_compared(lab):
     await client.close()
 
 
-async def test_a_transaction_whose_reads_were_overtaken_writes_nothing(lab):
+async def test_transaction_with_outdated_reads_writes_nothing(lab):
     one, other = await lab.client("n1"), await lab.client("n1")
 
     async def body(txn):
@@ -141,7 +141,7 @@ async def test_a_transaction_whose_reads_were_overtaken_writes_nothing(lab):
     await other.close()
 
 
-def refusing(client, number):
+def refuse_nth_command(client, number):
     """Return a replacement for the client's `_ask` that refuses the nth command, like a primary that has become a replica."""
     original_ask, asked = client._ask, []
 
@@ -155,11 +155,11 @@ def refusing(client, number):
     return ask
 
 
-async def test_a_drain_that_is_refused_has_taken_nothing(lab, monkeypatch):
+async def test_refused_drain_removes_nothing(lab, monkeypatch):
     client = await lab.client("n1")
     await client.enqueue("t-q", 1)
     with monkeypatch.context() as patch:
-        patch.setattr(client, "_ask", refusing(client, 2))
+        patch.setattr(client, "_ask", refuse_nth_command(client, 2))
         with pytest.raises(Definite):
             await client.drain("t-q")
     assert await client.drain("t-q") == [1]
@@ -170,7 +170,7 @@ async def test_a_lock_whose_release_was_refused_can_still_be_released(lab, monke
     one, other = await lab.client("n1"), await lab.client("n2")
     assert await one.acquire("t-k")
     with monkeypatch.context() as patch:
-        patch.setattr(one, "_ask", refusing(one, 1))
+        patch.setattr(one, "_ask", refuse_nth_command(one, 1))
         with pytest.raises(Definite):
             await one.release("t-k")
     await one.release("t-k")
@@ -179,7 +179,7 @@ async def test_a_lock_whose_release_was_refused_can_still_be_released(lab, monke
     await other.close()
 
 
-async def test_a_survey_says_who_is_who_and_what_a_kill_would_cost(lab):
+async def test_preflight_reports_roles_destructive_faults_and_refusals(lab):
     await ask(lab.access("n1"), "SET", "product:1", "apples")
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary", "n2": "replica"} and found.holds == "1 key" and found.trouble == ""
@@ -189,7 +189,7 @@ async def test_a_survey_says_who_is_who_and_what_a_kill_would_cost(lab):
     assert "kill" not in found.faults and "append-only" in found.losing["kill"]
     await ask(lab.access("n1"), "ACL", "SETUSER", "reader", "on", ">pw", "~*", "+@read", "+info", "+multi", "+role")
     with pytest.raises(UsageError, match="accepts no writes"):
-        await Redis({**lab.target.opt, "user": "reader", "password": "pw"}).survey(_Alone(lab.site))
+        await Redis({**lab.target.opt, "user": "reader", "password": "pw"}).survey(_FirstNodeSite(lab.site))
     assert await ask(lab.access("n1"), "KEYS", "*") == ["product:1"]
     await ask(lab.access("n1"), "CONFIG", "SET", "min-replicas-to-write", 5)
     with pytest.raises(UsageError, match="NOREPLICAS") as refused:
@@ -201,7 +201,7 @@ async def test_a_survey_says_who_is_who_and_what_a_kill_would_cost(lab):
             await Redis({**lab.target.opt, "password": given}).survey(lab.site)
 
 
-async def test_what_a_replica_refuses_is_certain_and_what_nobody_answers_is_not(lab):
+async def test_refusal_is_definite_and_timeout_is_indefinite(lab):
     with pytest.raises(Definite, match="read only"):
         await ask(lab.access("n2"), "SET", "a", 1)
     client = await lab.client("n1", timeout_s=0.3)
@@ -212,24 +212,24 @@ async def test_what_a_replica_refuses_is_certain_and_what_nobody_answers_is_not(
     lab.kill("n1")
     with pytest.raises(Definite, match="not sent"):
         await client.add("t-s", 2)
-    assert [node.name for node in await believers(lab.site, lab.target.opt)] == []
+    assert [node.name for node in await find_primaries(lab.site, lab.target.opt)] == []
     with pytest.raises(Definite, match="no node is the primary"):  # otherwise the run's keys would be considered removed
         await lab.target.tidy(lab.site, "t-")
 
 
-def test_each_error_of_the_table_is_one_that_the_library_has_or_a_code():
+def test_definite_errors_exist_in_library():
     errors = importlib.import_module("redis.exceptions")
-    for name in wire.REFUSED:
+    for name in connection.DEFINITE_ERRORS:
         assert name.isupper() or issubclass(getattr(errors, name), errors.RedisError)
-    assert isinstance(told(errors.BusyLoadingError("loading"), errors.ResponseError), Definite)  # a ConnectionError to the library
-    assert isinstance(told(errors.ConnectionError("closed"), errors.ResponseError), Indefinite)
+    assert isinstance(classify_error(errors.BusyLoadingError("loading"), errors.ResponseError), Definite)  # a ConnectionError to the library
+    assert isinstance(classify_error(errors.ConnectionError("closed"), errors.ResponseError), Indefinite)
 
 
-def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
+def test_missing_library_error_names_install_command(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
-    monkeypatch.setattr(wire.importlib, "import_module", missing)
+    monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Redis({})
     assert refused.value.way_out.endswith("pip install redis")
@@ -246,44 +246,44 @@ async def test_several_systems_are_refused(monkeypatch, clustered, says):
     async def asked(access, *words):
         return "cluster_state:ok\r\ncluster_known_nodes:1\r\n"
 
-    monkeypatch.setattr(survey, "_info", info)
-    monkeypatch.setattr(survey, "ask", asked)
+    monkeypatch.setattr(preflight, "_inspect_server", info)
+    monkeypatch.setattr(preflight, "ask", asked)
     site = SimpleNamespace(nodes=[Node("n1", 0, label="a"), Node("n2", 1, label="b")])
     with pytest.raises(UsageError, match=says) as refused:
-        await survey.survey(site, {"topology": "sentinel", "reads": "primary"})
+        await preflight.inspect_redis(site, {"topology": "sentinel", "reads": "primary"})
     assert "--service" in refused.value.way_out
 
 
-def test_single_is_one_server():
+def test_single_topology_is_refused_on_several_nodes():
     with pytest.raises(UsageError, match="topology=single") as refused:
-        start.service(None, SimpleNamespace(nodes=["n1", "n2"]), {"topology": "single"})
+        start.build_service(None, SimpleNamespace(nodes=["n1", "n2"]), {"topology": "single"})
     assert "--nodes 1" in refused.value.way_out
 
 
-async def test_a_password_that_the_server_does_not_have_is_left_out(lab):
+async def test_password_is_omitted_if_server_has_none(lab):
     for user in ("", "default"):
         access = lab.access("n1")._replace(options={"user": user, "password": "of a variable that nobody reads"})
         assert await ask(access, "PING") == "PONG"
 
 
-async def test_where_somebody_writes_now_a_failover_may_cost_him_something(lab):
+async def test_other_writers_make_failover_faults_destructive(lab):
     primary, n1 = lab.site.nodes[0], lab.access("n1")
     await ask(n1, "SET", "visits", 0)
-    before = {"n1": places.fields(await ask(n1, "INFO"))}
-    assert not await survey._others_write([primary], lab.site, lab.target.opt, before)
-    asking = asyncio.ensure_future(survey._others_write([primary], lab.site, lab.target.opt, before))
+    before = {"n1": topology.parse_info(await ask(n1, "INFO"))}
+    assert not await preflight._has_other_writers([primary], lab.site, lab.target.opt, before)
+    asking = asyncio.ensure_future(preflight._has_other_writers([primary], lab.site, lab.target.opt, before))
     await ask(n1, "INCR", "visits")
     assert await asking
-    losing = survey._losing(before, [primary], writing=True)
-    assert {"partition", "pause", "kill"} <= set(losing) and survey._losing(before, [primary], writing=False) == {}
+    losing = preflight._find_destructive_faults(before, [primary], writing=True)
+    assert {"partition", "pause", "kill"} <= set(losing) and preflight._find_destructive_faults(before, [primary], writing=False) == {}
 
 
 @pytest.mark.parametrize("changed", [False, True])
 async def test_a_large_set_is_read_in_pages_unless_it_changes_meanwhile(lab, monkeypatch, changed):
-    monkeypatch.setattr(client, "LARGE", 100)
-    monkeypatch.setattr(client, "PAGE", 10)
+    monkeypatch.setattr(client, "MAX_SMEMBERS_SIZE", 100)
+    monkeypatch.setattr(client, "SCAN_PAGE_SIZE", 10)
     one, other, asked = await lab.client("n1"), await lab.client("n1"), []
-    await one.ask_write("SADD", f"{places.OURS}t-s", *range(2000))
+    await one.ask_write("SADD", f"{topology.KEY_PREFIX}t-s", *range(2000))
     original_ask = one._ask
 
     async def recording_ask(whom, command, *words):

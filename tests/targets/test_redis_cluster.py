@@ -4,10 +4,10 @@ import shutil
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.systems.facts import Container
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.redis import Redis
-from splitbrain.targets.redis.places import ask
+from splitbrain.targets.redis.topology import ask
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -16,7 +16,7 @@ installed = pytest.mark.skipif(not shutil.which("redis-server"), reason="no redi
 
 
 @installed
-async def test_a_cluster_whose_slots_are_followed(tmp_path):
+async def test_cluster_client_routes_by_slot_and_follows_moved(tmp_path):
     programs = {name: shutil.which(name) for name in ("redis-server", "redis-cli")}
     lab = Lab(Redis, LoopbackSite(tmp_path, 6, programs), topology="cluster")
     lab.start()
@@ -48,7 +48,7 @@ async def test_a_cluster_whose_slots_are_followed(tmp_path):
         lab.kill()
 
 
-def test_a_cluster_is_known_by_its_process_and_has_six_nodes():
+def test_cluster_is_detected_and_unsuitable_options_are_refused():
     seen = Container(name="a", processes=(("redis-server", "*:6379", "[cluster]"),), ports=(6379, 16379))
     found = Redis.recognise(seen)
     assert found.options["topology"] == "cluster" and found.ports == {"client": 6379}

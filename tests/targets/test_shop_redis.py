@@ -5,29 +5,29 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.capabilities import Set, missing
-from splitbrain.harness.errors import Definite, UsageError
-from splitbrain.harness.registry import find
-from splitbrain.harness.run.life import run_plan
-from splitbrain.harness.setup import check_fit, make_target, workload_class
+from splitbrain.harness.core.protocols.capabilities import Set, missing
+from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.experiments.single_run import run_plan
+from splitbrain.harness.store.resolve import check_fit, make_target, load_workload_class
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.target import Access, Node
+from splitbrain.harness.core.protocols.target import Access, Node
 
 pytestmark = pytest.mark.cluster
 
 FILE = str(Path(__file__).parents[2] / "examples" / "shop_redis.py")
 
 
-def test_it_is_found_in_its_file_and_serves_the_set_workload():
+def test_target_is_loaded_from_file_and_supports_set_workload():
     plan = Plan(target=FILE)
     target = make_target(plan)
     assert target.name == "shop_redis" and target.recipe() is None
-    workload = workload_class(plan, target)
+    workload = load_workload_class(plan, target)
     check_fit(target, workload, {})
     assert workload is find("workloads", "set") and not missing(target.client_class(), Set)
 
 
-def test_without_a_cluster_to_attach_to_it_is_refused_with_the_way_out():
+def test_run_without_attached_cluster_is_refused_with_hint():
     with pytest.raises(UsageError) as refused:
         run_plan(Plan(target=FILE), quiet=True)
     assert "--compose" in refused.value.way_out

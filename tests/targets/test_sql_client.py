@@ -4,16 +4,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.harness.target import Access, Node
-from splitbrain.targets.sql_client import SqlClient
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.targets.sql.client import SqlClient
 
 pytestmark = pytest.mark.cluster
 
 N1, N2 = Node("n1", 0), Node("n2", 1)
 
 
-class Wire:
+class RecordingConnection:
     """A mock connection that records statements. `fails` maps a statement's first word to the error that it raises."""
 
     def __init__(self, node, fails):
@@ -40,7 +40,7 @@ class Client(SqlClient):
         self.primary, self.fails, self.wires = primary, fails, []
 
     async def connect(self, access):
-        self.wires.append(Wire(access.node.name, self.fails))
+        self.wires.append(RecordingConnection(access.node.name, self.fails))
         return self.wires[-1]
 
     async def is_replica(self, wire):
@@ -64,7 +64,7 @@ class Client(SqlClient):
         return [(wire.node, *wire.asked) for wire in self.wires if wire.asked]
 
 
-async def test_writes_go_to_the_primary_and_reads_too_unless_any_node_will_do():
+async def test_statements_go_to_primary_except_reads_with_reads_any():
     client = Client()
     await client.write("k", 1)
     await client.read("k")
@@ -84,7 +84,7 @@ async def test_without_a_primary_nothing_is_sent():
         await Client(primary=None).write("k", 1)
 
 
-async def test_a_primary_that_takes_no_writes_any_more_is_looked_for_again():
+async def test_client_finds_new_primary_after_read_only_error():
     client = Client(insert=Definite("1290 --read-only"))
     with pytest.raises(Definite):
         await client.write("k", 1)
@@ -102,13 +102,13 @@ async def test_a_primary_that_takes_no_writes_any_more_is_looked_for_again():
         ({"commit": Indefinite("lost")}, Indefinite, "commit"),
     ],
 )
-async def test_only_a_commit_leaves_a_transaction_open_to_doubt(fails, proves, last):
+async def test_only_a_failed_commit_can_be_indefinite(fails, proves, last):
     client = Client(**fails)
     with pytest.raises(proves) as raised:
         await client.txn([["append", "k", 1]])
     assert type(raised.value) is proves and client.wires[-1].asked[-1] == last
 
 
-async def test_a_lost_commit_of_a_transaction_that_only_read_changes_nothing():
+async def test_lost_commit_of_read_only_transaction_is_definite():
     with pytest.raises(Definite):
         await Client(commit=Indefinite("lost")).txn([["r", "k", None]])

@@ -6,8 +6,8 @@ import struct
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite
-from splitbrain.targets.postgres.wire import Wire
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.postgres.connection import PostgresConnection
 from tests.targets.mysql_mock import Server, attach
 
 
@@ -30,7 +30,7 @@ async def fail_last_statement(statements, severity, code):
             await reader.read()
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
-        connection = await Wire(server.sockets[0].getsockname(), {}, 30).open()
+        connection = await PostgresConnection(server.sockets[0].getsockname(), {}, 30).open()
         for statement in statements[:-1]:
             await connection.ask(statement)
         with pytest.raises((Definite, Indefinite), match=code) as raised:
@@ -56,7 +56,7 @@ async def fail_last_statement(statements, severity, code):
         (["begin", "rollback", "insert"], "ERROR", "57014", Indefinite),
     ],
 )
-async def test_postgres_errors_are_certain_only_before_the_commit_or_as_a_rollback(statements, severity, code, proves):
+async def test_postgres_errors_are_definite_only_before_commit_or_as_rollback(statements, severity, code, proves):
     assert await fail_last_statement(statements, severity, code) is proves
 
 

@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.targets.mariadb import Mariadb
-from splitbrain.targets.mariadb import places as mariadb_places
+from splitbrain.targets.mariadb import topology as mariadb_places
 from splitbrain.targets.postgres import Postgres
-from splitbrain.targets.postgres import places as postgres_places
+from splitbrain.targets.postgres import topology as postgres_places
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = pytest.mark.cluster
@@ -39,13 +39,13 @@ def certificate(files, name="potter", ca="ca"):
     return {"cert": str(files / f"{name}.pem"), "key": str(files / f"{name}.key"), "ca": str(files / f"{ca}.pem")}
 
 
-async def refusal(lab, **options):
+async def get_refusal(lab, **options):
     with pytest.raises(UsageError) as refused:
         await type(lab.target)({**lab.target.opt, "user": "potter", **options}).preflight(lab.site)
     return str(refused.value)
 
 
-async def use_and_tidy(lab, **options):
+async def check_client_and_cleanup(lab, **options):
     """Use the client and clean up, beside application tables that have the same names as the run's."""
     target = type(lab.target)({**lab.target.opt, "user": "potter", **options})
     access = lab.access("n1", 20)._replace(options=target.opt)
@@ -61,11 +61,11 @@ async def use_and_tidy(lab, **options):
     assert await target.tidy(lab.site, "test-") >= 4
 
 
-async def test_mariadb(files):
+async def test_mariadb_works_with_restricted_user_and_certificate(files):
     lab = start(Mariadb, files, f"--ssl-ca={files}/ca.pem", f"--ssl-cert={files}/server.pem", f"--ssl-key={files}/server.key")
     try:
         await lab.ready(limit_s=90)
-        async with mariadb_places.wire(lab.access("n1", 20)) as root:
+        async with mariadb_places.connect(lab.access("n1", 20)) as root:
             for statement in (
                 "create database `pot-shop`",
                 "create table `pot-shop`.things as select 7 as id",
@@ -74,38 +74,38 @@ async def test_mariadb(files):
                 "grant all on `pot-shop`.* to potter",
             ):
                 await root.ask(statement)
-            message = await refusal(lab)
+            message = await get_refusal(lab)
             assert "wants a client certificate" in message and "-o cert=FILE -o key=FILE" in message
-            assert "is not accepted with ca=" in await refusal(lab, **certificate(files, ca="stranger"))
-            assert "client certificate" in await refusal(lab, **certificate(files, "stranger"))
-            assert "add -o database=pot-shop" in await refusal(lab, **certificate(files))
-            assert "has no database 'pots'" in await refusal(lab, database="pots", **certificate(files))
-            await use_and_tidy(lab, database="pot-shop", **certificate(files))
+            assert "is not accepted with ca=" in await get_refusal(lab, **certificate(files, ca="stranger"))
+            assert "client certificate" in await get_refusal(lab, **certificate(files, "stranger"))
+            assert "add -o database=pot-shop" in await get_refusal(lab, **certificate(files))
+            assert "has no database 'pots'" in await get_refusal(lab, database="pots", **certificate(files))
+            await check_client_and_cleanup(lab, database="pot-shop", **certificate(files))
             assert sorted(await root.ask("show tables from `pot-shop`")) == [("members",), ("things",)]
             assert await root.ask("select * from `pot-shop`.things") == [(7,)]
     finally:
         lab.kill()
 
 
-async def test_postgres(files):
+async def test_postgres_works_with_restricted_user_and_certificate(files):
     (files / "hba.conf").write_text("host all postgres all trust\nhostssl all potter all cert\n")
     paths = {"ssl_ca_file": "ca.pem", "ssl_cert_file": "server.pem", "ssl_key_file": "server.key", "hba_file": "hba.conf"}
     lab = start(Postgres, files, "--ssl=on", *(f"--{name}={files / file}" for name, file in paths.items()))
     try:
         await lab.ready(limit_s=90)
-        async with postgres_places.wire(lab.access("n1", 20)) as root:
+        async with postgres_places.connect(lab.access("n1", 20)) as root:
             await root.ask('create role potter login; create schema "Pots" authorization potter')
             await root.ask("""alter role potter set search_path = "Pots"; create table "Pots".things as select 7 as id""")
             await root.ask('create table "Pots".members (id int)')
-            message = await refusal(lab, database="postgres")
+            message = await get_refusal(lab, database="postgres")
             assert "n1 wants a client certificate" in message and "-o cert=FILE -o key=FILE" in message
-            assert "is not accepted with ca=" in await refusal(lab, **certificate(files, ca="stranger"))
-            assert "rejects the client certificate" in await refusal(lab, **certificate(files, "stranger"))
-            assert "rejects the client certificate" in await refusal(lab, **certificate(files, "server"))
+            assert "is not accepted with ca=" in await get_refusal(lab, **certificate(files, ca="stranger"))
+            assert "rejects the client certificate" in await get_refusal(lab, **certificate(files, "stranger"))
+            assert "rejects the client certificate" in await get_refusal(lab, **certificate(files, "server"))
             (files / "potter.key").chmod(0o644)
-            assert "chmod 600" in await refusal(lab, **certificate(files))
+            assert "chmod 600" in await get_refusal(lab, **certificate(files))
             (files / "potter.key").chmod(0o600)
-            await use_and_tidy(lab, database="postgres", **certificate(files))
+            await check_client_and_cleanup(lab, database="postgres", **certificate(files))
             assert await root.ask("select relname from pg_class where relname like 'splitbrain%'") == []
             assert await root.ask('select * from "Pots".things') == [(7,)]
     finally:

@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.target import Access
-from splitbrain.targets.zookeeper import places
-from tests.targets.tls_servers import NODE, make_site, make_target, real_server, refusal, write_and_read
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.zookeeper import topology
+from tests.targets.tls_servers import NODE, make_site, make_target, real_server, get_refusal, write_and_read
 
 pytestmark = pytest.mark.cluster
-TLS_FIRST = ("etcd", "redis", "rabbitmq", "zookeeper")
+DIRECT_TLS_TARGETS = ("etcd", "redis", "rabbitmq", "zookeeper")
 
 
 @pytest.fixture(scope="module")
@@ -68,21 +68,21 @@ async def tls_server(pki, wants_certificate, answer=b"", version=ssl.TLSVersion.
             await serving
 
 
-@pytest.mark.parametrize("name", TLS_FIRST)
-async def test_a_tls_port_is_named_with_the_option(name, pki):
+@pytest.mark.parametrize("name", DIRECT_TLS_TARGETS)
+async def test_tls_only_port_is_reported_with_hint(name, pki):
     async with tls_server(pki, wants_certificate=False) as (site, _):
-        error = await refusal(name, site)
+        error = await get_refusal(name, site)
         with pytest.raises(UsageError, match="only TLS"):  # a run with a named target says it at once, too
             await make_target(name).preflight(site)
     assert (error.seen, error.way_out) == ("shop-db-1 accepts only TLS connections", "add -o tls=true")
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-@pytest.mark.parametrize("name", TLS_FIRST)
-async def test_a_wanted_client_certificate_is_named_and_then_presented(name, version, pki):
+@pytest.mark.parametrize("name", DIRECT_TLS_TARGETS)
+async def test_required_client_certificate_is_reported_and_then_presented(name, version, pki):
     async with tls_server(pki, True, version=version) as (site, seen):
         for options in ({}, {"tls": True}):
-            error = await refusal(name, site, **options)
+            error = await get_refusal(name, site, **options)
             assert error.seen == "shop-db-1 wants a client certificate" and "-o cert=FILE -o key=FILE" in error.way_out
         assert not seen
         with pytest.raises(SetupError, match="does not answer"):  # this server speaks no protocol
@@ -90,18 +90,18 @@ async def test_a_wanted_client_certificate_is_named_and_then_presented(name, ver
     assert len(seen) >= 2 and seen[0]["subject"] == ((("organizationName", "client"),),)  # the client's own, then the probe's
 
 
-async def test_a_certificate_of_another_authority_is_named_on_either_side(pki):
+async def test_certificate_of_other_ca_is_reported_on_either_side(pki):
     async with tls_server(pki, True) as (site, _):
-        assert "rejects the client certificate" in (await refusal("etcd", site, **certificate(pki, "stranger"))).seen
-        assert "is not accepted with ca=" in (await refusal("etcd", site, **certificate(pki), ca=pki["stranger.crt"])).seen
+        assert "rejects the client certificate" in (await get_refusal("etcd", site, **certificate(pki, "stranger"))).seen
+        assert "is not accepted with ca=" in (await get_refusal("etcd", site, **certificate(pki), ca=pki["stranger.crt"])).seen
 
 
 async def test_zookeepers_status_and_sessions_use_the_certificate(pki):
     async with tls_server(pki, True, b"Zookeeper version: 3.9.3-x\nMode: leader\n") as (site, seen):
         access = Access(NODE, site, make_target("zookeeper", **certificate(pki)).opt, 1.0)
-        assert await places.status(access) == places.Status("leader", "3.9.3")
+        assert await topology.read_status(access) == topology.ServerStatus("leader", "3.9.3")
         with pytest.raises(Exception, match="not sent"):
-            async with places.wire(access):
+            async with topology.connect(access):
                 pass
     assert len(seen) >= 2
 
@@ -117,7 +117,7 @@ async def test_zookeepers_status_and_sessions_use_the_certificate(pki):
         ({"ca": "client.key"}, "is not a PEM certificate"),
     ],
 )
-@pytest.mark.parametrize("name", [*TLS_FIRST, "nats"])
+@pytest.mark.parametrize("name", [*DIRECT_TLS_TARGETS, "nats"])
 def test_a_wrong_file_is_refused_before_anything_runs(name, files, says, pki):
     with pytest.raises(UsageError, match=says):
         make_target(name, **{option: pki.get(file, file) for option, file in files.items()})
@@ -127,7 +127,7 @@ async def test_redis_with_client_certificates(pki, tmp_path):
     files = ["--tls-cert-file", pki["server.crt"], "--tls-key-file", pki["server.key"], "--tls-ca-cert-file", pki["ca.crt"]]
     common = [shutil.which("redis-server"), "--bind", "127.0.0.1", "--dir", str(tmp_path)]
     async with real_server(lambda port: [*common, "--port", "0", "--tls-port", str(port), *files]) as site:
-        assert "wants a client certificate" in (await refusal("redis", site)).seen
+        assert "wants a client certificate" in (await get_refusal("redis", site)).seen
         await write_and_read("redis", site, **certificate(pki), ca=pki["ca.crt"])
 
 
@@ -136,6 +136,6 @@ async def test_nats_with_client_certificates(pki, tmp_path):
     (tmp_path / "nats.conf").write_text(json.dumps({"jetstream": {"store_dir": str(tmp_path)}, "tls": files}))
     common = [str(Path(sys.executable).with_name("nats-server")), "-c", str(tmp_path / "nats.conf"), "-a", "127.0.0.1"]
     async with real_server(lambda port: [*common, "-p", str(port)]) as site:
-        assert "wants a client certificate" in (await refusal("nats", site)).seen
-        assert "rejects the client certificate" in (await refusal("nats", site, **certificate(pki, "stranger"))).seen
+        assert "wants a client certificate" in (await get_refusal("nats", site)).seen
+        assert "rejects the client certificate" in (await get_refusal("nats", site, **certificate(pki, "stranger"))).seen
         await write_and_read("nats", site, **certificate(pki), ca=pki["ca.crt"])

@@ -2,17 +2,17 @@
 
 import pytest
 
-from splitbrain.harness.cli import run_command
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.judge.findings import SIDES, findings_of
-from splitbrain.harness.registry import find
+from splitbrain.harness.check.findings import SIDES, read_findings
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.setup import set_up
 
-FINDINGS = {finding.name: finding for finding in findings_of(find("findings", "shipped"))}
+FINDINGS = {finding.name: finding for finding in read_findings(find("findings", "shipped"))}
 
 
 @pytest.mark.parametrize("name", FINDINGS)
-def test_a_finding_is_two_runs_that_are_possible(name, monkeypatch):
+def test_finding_has_two_valid_and_different_runs(name, monkeypatch):
     finding, plans = FINDINGS[name], []
 
     def keep(given, explicit):

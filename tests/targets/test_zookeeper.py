@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.systems.facts import Container
-from splitbrain.targets.zookeeper import Zookeeper, places, wire
-from splitbrain.targets.zookeeper.wire import Refused, told
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.targets.zookeeper import Zookeeper, topology, connection
+from splitbrain.targets.zookeeper.connection import Refused, classify_error
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -32,24 +32,24 @@ async def lab(tmp_path):
 
 
 @installed
-async def test_one_server_serves_what_workloads_ask_for(lab):
+async def test_all_capabilities_on_one_server(lab):
     async with asyncio.timeout(12):
         one, other = await lab.client("n1"), await lab.client("n1")
-        await _registers_and_sets(one, other)
-        await _reads_follow_a_write(one)
-        await _goes_back_in_time_nowhere(lab, one)
-        await _transactions(one, other)
-        await _locks(one, other)
-        await _watches(one, other)
-        await _leases(one, other)
-        await _tidies_up(lab, other)
-        await _is_surveyed(lab)
-        await _lets_only_some_write(lab)
-        await _does_not_answer(lab, other)
+        await _check_registers_and_sets(one, other)
+        await _check_reads_are_preceded_by_write(one)
+        await _check_lagging_server_is_refused(lab, one)
+        await _check_transactions(one, other)
+        await _check_locks(one, other)
+        await _check_watches(one, other)
+        await _check_leases(one, other)
+        await _check_dump_and_cleanup(lab, other)
+        await _check_preflight(lab)
+        await _check_acls(lab)
+        await _check_unresponsive_server(lab, other)
         await other.close()
 
 
-async def _registers_and_sets(one, other):
+async def _check_registers_and_sets(one, other):
     assert await one.read("t-r") is None
     await one.write("t-r", {"a": [1, "x y"]})
     assert await other.read("t-r") == {"a": [1, "x y"]}
@@ -62,14 +62,14 @@ async def _registers_and_sets(one, other):
     assert [await one.next_id(), await other.next_id(), await one.next_id()] == [0, 1, 2]
 
 
-async def _reads_follow_a_write(client):
+async def _check_reads_are_preceded_by_write(client):
     before = (await client.ask("exists", client._root)).version
     await client.read("t-r")
     await client.elements("t-s")
     assert (await client.ask("exists", client._root)).version == before + 2
 
 
-async def _goes_back_in_time_nowhere(lab, client):
+async def _check_lagging_server_is_refused(lab, client):
     access = lab.access("n1")._replace(session={})
     process = lab.target.client(access)
     await process.open()
@@ -82,7 +82,7 @@ async def _goes_back_in_time_nowhere(lab, client):
     await later.close()
 
 
-async def _transactions(one, other):
+async def _check_transactions(one, other):
     assert await one.txn([["append", "t-l", 1], ["r", "t-l", None], ["append", "t-l", 2]]) == [
         ["append", "t-l", 1],
         ["r", "t-l", [1]],
@@ -106,7 +106,7 @@ async def _transactions(one, other):
     assert await one.read("t-p") is None and await one.read("t-o") == 9
 
 
-async def _locks(one, other):
+async def _check_locks(one, other):
     first = await one.acquire("t-k")
     waiting = asyncio.ensure_future(other.acquire("t-k"))
     await one.release("t-k")
@@ -119,7 +119,7 @@ async def _locks(one, other):
     await one.release("t-k")
 
 
-async def _watches(one, other):
+async def _check_watches(one, other):
     first = (await one.put("t-w1", 1)).ext["revision"]
     assert (await one.delete("t-none")).ext["revision"] is None
     stream = other.watch("t-w", first)
@@ -141,7 +141,7 @@ async def _watches(one, other):
     await stream.aclose()
 
 
-async def _leases(one, other):
+async def _check_leases(one, other):
     await one.lease("t-e")
     assert [await one.use("t-e"), await one.use("t-e")] == [1, 2] and await one.holds("t-e") and not await other.holds("t-e")
     waiting = asyncio.ensure_future(other.lease("t-e"))
@@ -158,7 +158,7 @@ async def _leases(one, other):
     await other.release("t-e")
 
 
-async def _tidies_up(lab, client):
+async def _check_dump_and_cleanup(lab, client):
     held = await client.dump("t-")
     assert held["t-o"] == "9" and held["t-s"] == ['"a/b"', "2"]
     await client.ask("create", "/menu", b"soup")
@@ -169,22 +169,22 @@ async def _tidies_up(lab, client):
     lab.site.run_id = "test"
     assert await lab.target.tidy(lab.site, "other-") == 0
     assert await lab.target.tidy(lab.site, "test-") > 10
-    assert sorted(await places.children(client._wire, "/")) == ["menu", "zookeeper"]
+    assert sorted(await topology.list_children(client._wire, "/")) == ["menu", "zookeeper"]
 
 
-async def _is_surveyed(lab):
+async def _check_preflight(lab):
     found = await lab.target.survey(lab.site)
     assert found.roles == {"n1": "primary"} and found.versions["n1"][:2] == "3." and found.holds == "1 znode" and found.trouble == ""
     assert found.faults == ("partition", "pause", "kill") and list(found.losing) == ["power"]
-    async with places.wire(lab.access("n1")) as connection:
+    async with topology.connect(lab.access("n1")) as connection:
         await connection.ask("create", "/waiter", ephemeral=True)
         found = await lab.target.survey(lab.site)
         assert found.faults == () and "1 znode of it belongs to somebody's session" in found.losing["pause"]
 
 
-async def _lets_only_some_write(lab):
+async def _check_acls(lab):
     security = importlib.import_module("kazoo.security")
-    async with places.wire(lab.access("n1")) as connection:
+    async with topology.connect(lab.access("n1")) as connection:
         others = security.make_acl("world", "anyone", read=True)
         await connection.ask("set_acls", "/", [security.make_digest_acl("boss", "right", all=True), others])
     for user, password in (("", ""), ("boss", "wrong")):
@@ -199,7 +199,7 @@ async def _lets_only_some_write(lab):
     assert await authorised.tidy(lab.site, "test-") == 1
 
 
-async def _does_not_answer(lab, client):
+async def _check_unresponsive_server(lab, client):
     client._wire.timeout_s = 0.2
     lab.signal("n1")
     with pytest.raises(Indefinite, match=r"no answer within 0\.2 s"):
@@ -235,30 +235,30 @@ JAVA = (
         ([("java", "kafka.Kafka", "server.properties"), ("sh", "-c", " ".join(JAVA))], (9092,), {}, None),
     ],
 )
-def test_a_server_is_known_by_its_main_class(processes, ports, env, port):
+def test_server_is_detected_by_main_class(processes, ports, env, port):
     found = Zookeeper.recognise(Container(name="a", processes=tuple(processes), ports=ports, env=env))
     assert (found and found.ports["client"]) == port
 
 
-def test_a_server_that_does_not_sync_says_so_in_its_command():
+def test_disabled_fsync_is_detected_from_command_line():
     found = Zookeeper.recognise(Container(name="a", processes=((*JAVA[:1], "-Dzookeeper.forceSync=no", *JAVA[1:]),)))
     assert found.options == {"fsync": False}
 
 
-def test_each_error_of_the_table_is_one_that_the_library_has():
+def test_definite_errors_exist_in_library():
     errors = importlib.import_module("kazoo.exceptions")
-    for name in wire.REFUSED:
+    for name in connection.DEFINITE_ERRORS:
         assert issubclass(getattr(errors, name), errors.ZookeeperError)
-    assert isinstance(told(errors.BadVersionError()), Refused)
+    assert isinstance(classify_error(errors.BadVersionError()), Refused)
     for name in ("ConnectionLoss", "SessionExpiredError", "ConnectionClosedError", "OperationTimeoutError", "SystemZookeeperError"):
-        assert isinstance(told(getattr(errors, name)()), Indefinite)
+        assert isinstance(classify_error(getattr(errors, name)()), Indefinite)
 
 
-def test_without_its_library_the_command_that_installs_it_is_named(monkeypatch):
+def test_missing_library_error_names_install_command(monkeypatch):
     def missing(name):
         raise ImportError(name)
 
-    monkeypatch.setattr(wire.importlib, "import_module", missing)
+    monkeypatch.setattr(connection.importlib, "import_module", missing)
     with pytest.raises(UsageError) as refused:
         Zookeeper({})
     assert refused.value.way_out.endswith("pip install kazoo")

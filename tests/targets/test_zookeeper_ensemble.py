@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.target import Node
-from splitbrain.targets.zookeeper import Zookeeper, places, survey
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Node
+from splitbrain.targets.zookeeper import Zookeeper, topology, preflight
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [
@@ -20,7 +20,7 @@ pytestmark = [
 ]
 
 
-class _Of:
+class _MixedSite:
     """A site made of chosen nodes from several sites."""
 
     run_id = "test"
@@ -33,7 +33,7 @@ class _Of:
         return self.hosts[node.index], port
 
 
-async def test_an_ensemble(tmp_path, monkeypatch):
+async def test_ensemble_preflight_and_failover(tmp_path, monkeypatch):
     lab, alone = (Lab(Zookeeper, LoopbackSite(tmp_path / str(count), count), fsync="false") for count in (3, 1))
     lab.start()
     alone.start()
@@ -41,37 +41,37 @@ async def test_an_ensemble(tmp_path, monkeypatch):
         async with asyncio.timeout(25):
             await lab.ready()
             await alone.ready()
-            await _is_surveyed(lab, alone, monkeypatch)
-            await _elects_another_leader(lab)
+            await _check_preflight(lab, alone, monkeypatch)
+            await _check_failover(lab)
     finally:
         lab.kill()
         alone.kill()
 
 
-async def _is_surveyed(lab, alone, monkeypatch):
+async def _check_preflight(lab, alone, monkeypatch):
     (leader,) = await lab.target.primaries(lab.site)
     found = await lab.target.survey(lab.site)
     assert found.roles == {node.name: "primary" if node.name == leader else "replica" for node in lab.site.nodes}
     assert found.failover_s == 2.5 and found.trouble == "" == found.holds
     three = [(lab.site, node) for node in lab.site.nodes]
-    assert "name 3 servers, and 2 of them run here" in (await lab.target.survey(_Of(*three[:2]))).trouble
-    strangers = _Of(*three, (alone.site, alone.site.nodes[0]))
+    assert "name 3 servers, and 2 of them run here" in (await lab.target.survey(_MixedSite(*three[:2]))).trouble
+    strangers = _MixedSite(*three, (alone.site, alone.site.nodes[0]))
     with pytest.raises(UsageError, match="zoo4 are not servers of one ensemble"):
         await lab.target.survey(strangers)
 
     async def forbidden(access, letters):
-        return f"{letters} {places.FORBIDDEN}."
+        return f"{letters} {topology.COMMAND_DISABLED_TEXT}."
 
-    for module in (places, survey):
+    for module in (topology, preflight):
         monkeypatch.setattr(module, "word", forbidden)
     found = await lab.target.survey(lab.site)
-    assert set(found.roles.values()) == {survey.UNTOLD} and found.trouble == "" and found.failover_s is None
+    assert set(found.roles.values()) == {preflight.UNKNOWN_ROLE} and found.trouble == "" and found.failover_s is None
     with pytest.raises(UsageError, match="zoo4 are not servers of one ensemble"):
         await lab.target.survey(strangers)
     monkeypatch.undo()
 
 
-async def _elects_another_leader(lab):
+async def _check_failover(lab):
     (leader,) = await lab.target.primaries(lab.site)
     others = [node.name for node in lab.site.nodes if node.name != leader]
     client = await lab.client(others[0])
@@ -83,9 +83,9 @@ async def _elects_another_leader(lab):
     again = await lab.client(others[1])
     assert await again.read("t-r") == 1
     lab.kill(others[0])
-    while (await places.status(lab.access(others[1]))).serves:
+    while (await topology.read_status(lab.access(others[1]))).serves:
         await asyncio.sleep(0.02)
-    left = _Of((lab.site, lab.access(others[1]).node))
+    left = _MixedSite((lab.site, lab.access(others[1]).node))
     assert "serves nobody" in (await lab.target.survey(left)).trouble
     for each in (client, again):
         await each.close()

@@ -8,24 +8,24 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.options import read_options
-from splitbrain.harness.registry import find
-from splitbrain.harness.target import Access, Node, declared_options
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
 
 NODE = Node("n1", 0, label="shop-db-1")
 
 
 def make_target(name, **options):
     cls = find("targets", name)
-    return cls(read_options(declared_options(cls), {"topology": "single", **options} if name == "redis" else options, name))
+    return cls(read_options(get_declared_options(cls), {"topology": "single", **options} if name == "redis" else options, name))
 
 
 def make_site(port):
     return SimpleNamespace(nodes=[NODE], run_id="r1", endpoint=lambda node, usual: ("127.0.0.1", port), address=lambda node: "127.0.0.1")
 
 
-async def refusal(name, site, **options):
+async def get_refusal(name, site, **options):
     with pytest.raises(UsageError) as refused:
         await make_target(name, **options).survey(site)
     return refused.value

@@ -4,20 +4,20 @@ import pytest
 
 from splitbrain.checkers.sequential import CausalRegister
 from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.generators import limit
-from splitbrain.harness.generators.simulate import simulate
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.generators import limit
+from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import OK, Op
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.op import OK, Op
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.causal import CausalWorkload
 
 
-def made(threads=6, seed=7, **options):
+def make_workload(threads=6, seed=7, **options):
     return CausalWorkload(WorkloadContext(("n1", "n2", "n3"), threads, "run1-", options, "causal", seed))
 
 
-def store(late):
+def make_database(late):
     """Return a fake database with one map, in which an even-numbered line becomes visible only `late` ns after it was written."""
     written = {}
 
@@ -32,14 +32,14 @@ def store(late):
     return complete
 
 
-def played(late):
-    history = simulate(limit(3000, made().load()), store(late), 6, ())
+def simulate_history(late):
+    history = simulate(limit(3000, make_workload().load()), make_database(late), 6, ())
     return [Op(i, op.time, op.process, op.type, op.f, op.value) for i, op in enumerate(history)]
 
 
-def test_each_line_is_written_once_by_who_had_read_the_one_before():
+def test_each_line_is_written_once_by_a_reader_of_the_previous_line():
     seen, written, looked_back = {}, set(), 0
-    for op in played(0):
+    for op in simulate_history(0):
         key = op.value["key"]
         talk, _, line = key.rpartition(".")
         before = f"{talk}.{int(line) - 1}"
@@ -54,14 +54,14 @@ def test_each_line_is_written_once_by_who_had_read_the_one_before():
     assert len(written) > 200 and looked_back > 500
 
 
-def test_a_store_that_shows_answers_before_questions_is_found():
+def test_database_that_shows_answers_before_questions_is_caught():
     for late, valid in ((0, True), (200, False)):
-        verdict = CausalRegister().check(History(played(late)), CheckContext(expected="causal"))
+        verdict = CausalRegister().check(History(simulate_history(late)), CheckContext(expected="causal"))
         assert verdict.valid is valid
         assert [anomaly.type for anomaly in verdict.anomalies] == ["noncausal"] * (not valid)
 
 
-def far_apart(op_ns=30, late_ns=100):
+def make_lagging_database(op_ns=30, late_ns=100):
     """Return a fake database that replicates late, but keeps all session guarantees: a session always finds what it has seen."""
     written, met = {}, set()
 
@@ -79,8 +79,8 @@ def far_apart(op_ns=30, late_ns=100):
 
 
 @pytest.mark.parametrize("seed", range(1, 6))
-def test_answers_are_met_by_those_who_never_met_the_question(seed):
-    history = simulate(limit(700, made(seed=seed, hop=True).load()), far_apart(), 6, ())
+def test_causal_violation_is_caught_although_session_guarantees_hold(seed):
+    history = simulate(limit(700, make_workload(seed=seed, hop=True).load()), make_lagging_database(), 6, ())
     events = [Op(i, op.time, op.process, op.type, op.f, op.value) for i, op in enumerate(history)]
     assert ReadYourWrites().check(History(events), CheckContext()).valid is not False
     assert MonotonicReads().check(History(events), CheckContext()).valid is True
@@ -89,10 +89,10 @@ def test_answers_are_met_by_those_who_never_met_the_question(seed):
 
 @pytest.mark.parametrize(("threads", "live"), [(1, 1), (6, 1), (12, 2), (24, 4)])
 def test_more_threads_have_more_conversations(threads, live):
-    history = simulate(limit(50, made(threads).load()), store(0), threads, ())  # before any has had its sixty ops
+    history = simulate(limit(50, make_workload(threads).load()), make_database(0), threads, ())  # before any has had its sixty ops
     assert {op.value["key"].partition(".")[0] for op in history} == {f"run1-t{number}" for number in range(live)}
 
 
-def test_sessions_may_move():
-    nodes = [op.node for op in simulate(limit(300, made(hop=True).load()), store(0), 6, ()) if op.type == "invoke"]
+def test_hopping_sessions_use_all_nodes():
+    nodes = [op.node for op in simulate(limit(300, make_workload(hop=True).load()), make_database(0), 6, ()) if op.type == "invoke"]
     assert all(nodes.count(node) > 60 for node in ("n1", "n2", "n3"))

@@ -2,13 +2,13 @@
 
 import pytest
 
-from splitbrain.harness.registry import names
+from splitbrain.harness.core.registry import list_registered
 from testkit.twins.defaults import CAUGHT, REPORTED, play_defaults, try_broken, try_correct
 from testkit.twins.table import TWINS
 
 
 def test_every_workload_has_a_twin():
-    assert {row[0] for row in TWINS.values()} == set(names("workloads"))
+    assert {row[0] for row in TWINS.values()} == set(list_registered("workloads"))
 
 
 @pytest.mark.parametrize("nodes", [1, 3, 5])
@@ -28,7 +28,7 @@ def test_a_race_on_one_node_is_caught(name, seed):
 
 
 @pytest.mark.parametrize("name", ["register, racy cas", "list-append", "write-skew", "bank", "mutex", "lock", "predicate-g2"])
-def test_one_client_cannot_show_a_race_and_the_hint_can(name):
+def test_one_client_gives_unknown_and_the_suggested_concurrency_gives_valid(name):
     verdict = play_defaults(name, 1, 1, broken=False, threads=1)
     assert verdict.valid == "unknown" and verdict.reason.endswith("(use more clients: --concurrency 2n)")
     assert play_defaults(name, 1, 1, broken=False, threads=2).valid is True
@@ -40,7 +40,7 @@ def test_a_cas_with_a_single_writer_is_unknown():
     assert play_defaults("register, racy cas", 3, 1, broken=False, parts="w,w,r").valid is True
 
 
-def test_a_set_without_reads_says_that_it_cannot_see_stale_ones():
+def test_set_without_reads_reports_that_it_cannot_detect_stale_reads():
     outcome, said = try_broken("set", 3, 1)
     assert outcome == REPORTED and "-w reads=0.02" in said
     assert play_defaults("set", 3, 1, broken=True, reads=0.02).valid is False

@@ -4,17 +4,17 @@ import time
 
 import pytest
 
-from splitbrain.harness.capabilities import Result
-from splitbrain.harness.errors import Compacted, Indefinite
-from splitbrain.harness.op import Op
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.protocols.capabilities import Result
+from splitbrain.harness.core.errors import Compacted, Indefinite
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.bank import BankWorkload
 from splitbrain.workloads.rw_register import RwRegisterWorkload
 from splitbrain.workloads.total_queue import AckQueueWorkload
 from splitbrain.workloads.watch import WatchWorkload
 
 
-class Blocking:
+class BlockingClient:
     def __init__(self):
         self.held = {}
 
@@ -28,18 +28,18 @@ class Blocking:
         self.held[key] = value
 
 
-def made(cls):
+def make_workload(cls):
     return cls(WorkloadContext(("n1",), 2, "run1-", {"interactive": True}, cls.model, 1))
 
 
 def test_a_blocking_client_gets_its_answer_at_once():
-    client, workload = Blocking(), made(RwRegisterWorkload)
+    client, workload = BlockingClient(), make_workload(RwRegisterWorkload)
     asked = Op(0, 0, 0, "invoke", "txn", [["r", "x", None], ["w", "x", 1], ["r", "x", None]])
     assert workload.apply(client, asked) == [["r", "x", None], ["w", "x", 1], ["r", "x", 1]]
 
 
 def test_a_transfer_reads_decides_and_writes():
-    client, workload = Blocking(), made(BankWorkload)
+    client, workload = BlockingClient(), make_workload(BankWorkload)
     first, second, *others = workload.accounts
     workload.apply(client, Op(0, 0, 0, "invoke", "transfer", {"from": first, "to": second, "amount": 3}))
     assert client.held == {first: -3, second: 3}
@@ -81,7 +81,7 @@ def test_a_watch_of_a_blocking_client_ends_after_its_time():
 
 
 @pytest.mark.parametrize("before", [[], [{"revision": 7, "key": "run1-w", "kind": "put", "value": 1}]])
-def test_a_compaction_fails_the_watch_of_a_blocking_client_unless_something_came(before):
+def test_compaction_fails_a_blocking_watch_unless_events_arrived(before):
     class Client:
         def watch(self, prefix, from_revision, ext=None):
             yield from before

@@ -6,13 +6,13 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.checker import CheckContext
-from splitbrain.harness.generators import limit
-from splitbrain.harness.generators.simulate import simulate
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.generators import limit
+from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.history.history import History
-from splitbrain.harness.op import FAIL, INFO, OK, Op
-from splitbrain.harness.workload import WorkloadContext
-from splitbrain.workloads.lock import CRASHES, LockWorkload
+from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.workloads.lock import MAX_CRASHES, LockWorkload
 
 LEASE_NS = 100
 
@@ -46,7 +46,7 @@ class Locks:
         return msgspec.structs.replace(op, type=type_, time=now, value={"key": key, "value": value})
 
 
-def played(locks, use, ops=1500):
+def simulate_and_check(locks, use, ops=1500):
     workload = LockWorkload(WorkloadContext(("n1", "n2", "n3"), 7, "run1-", {"use": use}, "linearizable", 7))
     (spec,) = workload.judges()
     history = History(simulate(limit(ops, workload.load()), locks, 7))
@@ -56,29 +56,29 @@ def played(locks, use, ops=1500):
 @pytest.mark.parametrize("use", [False, True])
 @pytest.mark.parametrize(("late_ns", "valid"), [(0, True), (40, False)])
 def test_a_holder_that_stops_too_late_is_found(use, late_ns, valid):
-    history, verdict = played(Locks(late_ns), use)
+    history, verdict = simulate_and_check(Locks(late_ns), use)
     assert verdict.valid is valid, verdict
     asked = {op.f for op in history.ops if op.type == "invoke"}
     assert asked == {"acquire", "release", "use" if use else "holds"}
 
 
-def test_only_who_got_a_lock_says_so_and_a_lock_with_many_crashes_is_left():
-    history, verdict = played(Locks(0, crash=0.1), use=True)
+def test_only_holders_use_a_lock_and_a_lock_with_many_crashes_is_retired():
+    history, verdict = simulate_and_check(Locks(0, crash=0.1), use=True)
     assert verdict.valid is True
     got, crashed = set(), {}
     for op in history.ops:
         key = op.value["key"]
         if op.type == "invoke":
             assert op.f == "acquire" or (op.process, key) in got
-            assert crashed.get(key, 0) < CRASHES
+            assert crashed.get(key, 0) < MAX_CRASHES
         elif op.type == OK and op.f == "acquire" and op.value["value"]:
             got.add((op.process, key))
         elif op.type == INFO:
             crashed[key] = crashed.get(key, 0) + 1
-    assert max(crashed.values()) >= CRASHES
+    assert max(crashed.values()) >= MAX_CRASHES
 
 
-def test_a_store_that_says_of_every_lock_that_it_is_lost_shows_nothing():
+def test_holds_answering_false_is_a_failed_operation():
     workload = LockWorkload(WorkloadContext(("n1",), 1, "run1-", {}, "linearizable", 7))
     asked = Op(0, 0, 0, "invoke", "holds", {"key": "l", "value": None})
     assert [workload.complete(asked, answer)[0] for answer in (True, False)] == [OK, FAIL]

@@ -2,8 +2,8 @@
 
 import msgspec
 
-from splitbrain.harness.generators.simulate import perfect, simulate
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.generators.simulate import perfect, simulate
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.log import LogWorkload
 
 

@@ -4,20 +4,20 @@ from collections import Counter
 
 import pytest
 
-from splitbrain.harness.generators import limit
-from splitbrain.harness.generators.simulate import perfect, simulate
-from splitbrain.harness.op import FAIL, INFO, INVOKE, OK, Op
-from splitbrain.harness.workload import WorkloadContext
-from splitbrain.workloads.orders import AFTER_NS, LIVE, SECOND, OrdersWorkload
+from splitbrain.harness.core.generators import limit
+from splitbrain.harness.core.generators.simulate import perfect, simulate
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.workloads.orders import LATE_ORDERS_NS, LIVE_OFFERS, SECOND, OrdersWorkload
 
 NODES = ("n4", "n5")
 
 
-def made(**options):
+def make_workload(**options):
     return OrdersWorkload(WorkloadContext(NODES, 6, "run1-", options, "linearizable", 7))
 
 
-def slow(op):
+def complete_slowly(op):
     """Complete an operation after 5 ms. Every seventh order fails, and every eleventh often has an unknown outcome."""
     number = int(op.value.get("order", 0))
     ended = FAIL if number % 7 == 6 else INFO if number % 11 == 10 and op.time % 3 else OK
@@ -26,10 +26,10 @@ def slow(op):
 
 @pytest.fixture(scope="module")
 def history():
-    return simulate(limit(4000, made().load()), slow, 6)
+    return simulate(limit(4000, make_workload().load()), complete_slowly, 6)
 
 
-def test_orders_are_used_once_but_for_those_without_an_answer(history):
+def test_order_id_is_reused_only_after_an_unknown_outcome(history):
     asked, unheard, again = set(), set(), 0
     for op in (op for op in history if op.f == "order"):
         which = op.value["offer"], op.value["order"]
@@ -42,7 +42,7 @@ def test_orders_are_used_once_but_for_those_without_an_answer(history):
     assert again > 100 and len(unheard) < 6
 
 
-def test_offers_are_used_once_and_orders_go_to_open_offers_and_a_little_longer(history):
+def test_offer_ids_are_unique_and_orders_continue_briefly_after_an_offer_closes(history):
     opened = {op.value["offer"]: op for op in history if op.f == "offer" and op.type == OK}
     offered = [op.value["offer"] for op in history if op.f == "offer" and op.type == INVOKE]
     ordered = list({op.value["order"]: op for op in reversed(history) if op.f == "order" and op.type == INVOKE}.values())
@@ -50,16 +50,16 @@ def test_offers_are_used_once_and_orders_go_to_open_offers_and_a_little_longer(h
     late = 0
     for op in ordered:
         ends = opened[op.value["offer"]].time + op.value.get("lasts", opened[op.value["offer"]].value["lasts"]) * SECOND
-        assert opened[op.value["offer"]].time <= op.time < ends + AFTER_NS
+        assert opened[op.value["offer"]].time <= op.time < ends + LATE_ORDERS_NS
         late += op.time > ends
     assert late > 500
     live = max(
-        sum(opened[o].time <= op.time < opened[o].time + opened[o].value["lasts"] * SECOND + AFTER_NS for o in opened) for op in ordered
+        sum(opened[o].time <= op.time < opened[o].time + opened[o].value["lasts"] * SECOND + LATE_ORDERS_NS for o in opened) for op in ordered
     )
-    assert live == LIVE
+    assert live == LIVE_OFFERS
 
 
-def test_an_orders_texts_grow_one_after_the_other(history):
+def test_changes_to_an_order_are_sequential_and_increasing(history):
     last = {}
     acknowledged = {op.value["order"] for op in history if op.f == "order" and op.type == OK}
     for op in (op for op in history if op.f == "change"):
@@ -71,7 +71,7 @@ def test_an_orders_texts_grow_one_after_the_other(history):
 
 
 def test_all_offers_are_read_on_every_node_in_the_end():
-    workload = made()
+    workload = make_workload()
     workload.used = dict.fromkeys(f"o{i}" for i in range(47))
     reads = [op for op in simulate(workload.final(), perfect, 6) if op.type == OK]
     assert Counter((op.node, offer) for op in reads for offer in op.value["offers"]) == {

@@ -4,11 +4,11 @@ from collections import Counter, defaultdict
 
 import pytest
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.generators import clients, limit
-from splitbrain.harness.generators.simulate import imperfect, perfect, simulate
-from splitbrain.harness.op import INFO
-from splitbrain.harness.workload import WorkloadContext
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.generators import clients, limit
+from splitbrain.harness.core.generators.simulate import imperfect, perfect, simulate
+from splitbrain.harness.core.op import INFO
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.visibility import VisibilityWorkload
 
 

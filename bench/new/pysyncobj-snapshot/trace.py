@@ -10,7 +10,7 @@ from pysyncobj.node import TCPNode
 from pysyncobj.transport import Transport
 
 
-class Nowhere(Transport):
+class NullTransport(Transport):
     """A transport that drops every message."""
 
     ready = True
@@ -30,7 +30,7 @@ class Store(SyncObj):
 
 def main() -> None:
     """Give a leader a command, and then the first part of its successor's snapshot."""
-    other, network = TCPNode("127.0.0.1:2"), Nowhere(None, None, None)
+    other, network = TCPNode("127.0.0.1:2"), NullTransport(None, None, None)
     store = Store("127.0.0.1:1", ["127.0.0.1:2", "127.0.0.1:3"], SyncObjConf(autoTick=False), transport=network)
     network._onNodeConnected(other)
     while not store.raftCurrentTerm:

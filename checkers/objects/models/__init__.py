@@ -8,10 +8,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.checkers.objects.model import Model
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.registry import find
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find
 
-KNOWN = {
+BUILTIN_MODELS = {
     "register": "register:Register",
     "cas-register": "register:CasRegister",
     "multi-register": "multi_register:MultiRegister",
@@ -34,12 +34,12 @@ def make_model(name: str, settings: Mapping[str, Any]) -> Model:
 
     Raises UsageError for an unknown name, a class that is not a model, or an unknown setting.
     """
-    if name in KNOWN:
-        module, _, attribute = KNOWN[name].partition(":")
+    if name in BUILTIN_MODELS:
+        module, _, attribute = BUILTIN_MODELS[name].partition(":")
         model_class = getattr(importlib.import_module(f"splitbrain.checkers.objects.models.{module}"), attribute)
     else:
         if ".py" not in name and ":" not in name:
-            raise UsageError(f"there is no model {name!r}", way_out=f"there are: {', '.join(KNOWN)}; or give a file, ./my_model.py:Class")
+            raise UsageError(f"there is no model {name!r}", way_out=f"there are: {', '.join(BUILTIN_MODELS)}; or give a file, ./my_model.py:Class")
         model_class = find("models", name, accept=lambda value: hasattr(value, "step") and not inspect.isabstract(value))
         if not isinstance(model_class, type) or not callable(getattr(model_class, "step", None)):
             raise UsageError(f"{name} is not a model: it has no step(state, act)", way_out="docs/checkers.md shows a model of 15 lines")
@@ -51,6 +51,6 @@ def make_model(name: str, settings: Mapping[str, Any]) -> Model:
     if issubclass(model_class, Model):
         model: Model = model_class(**settings)
         return model
-    from splitbrain.checkers.objects.models.users import UsersModel
+    from splitbrain.checkers.objects.models.users import UserModel
 
-    return UsersModel(name, model_class, settings)
+    return UserModel(name, model_class, settings)

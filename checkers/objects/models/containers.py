@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 from splitbrain.checkers.linearizable.operations import show
 from splitbrain.checkers.objects.model import ANY_PART, Act, Model
 from splitbrain.checkers.objects.operations import UNKNOWN
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 
 class Container(Model):

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from typing import Any, ClassVar
 
 from splitbrain.checkers.linearizable.operations import show
-from splitbrain.checkers.objects.model import Act, Model, whole_number
+from splitbrain.checkers.objects.model import Act, Model, require_integer
 from splitbrain.checkers.objects.operations import UNKNOWN
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
 
 class Counter(Model):
@@ -32,15 +32,15 @@ class Counter(Model):
     def admit(self, act: Act, where: str) -> None:
         """Require integers."""
         if act.f != "read" and not (act.argument is None and act.f in ("increment", "decrement")):
-            whole_number(act.argument, where, f"what {act.f} adds")
+            require_integer(act.argument, where, f"what {act.f} adds")
         if act.result is not UNKNOWN and not (act.f == "read" and act.result is None):
-            whole_number(act.result, where, f"what {act.f} answered")
+            require_integer(act.result, where, f"what {act.f} answered")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the new count, or nothing if the result contradicts the state."""
         if act.f == "read" and act.result is None:
             return [state] if state == self.initial else []
-        after = state + amount(act)
+        after = state + get_delta(act)
         if act.f in ("add-and-get", "get-and-add", "read"):
             return [after] if act.answers(after if act.f == "add-and-get" else state) else []
         return [after]
@@ -48,11 +48,11 @@ class Counter(Model):
     def canonical(self, act: Act) -> Act:
         """Turn every update without a result into `add`."""
         known = act.f != "read" and (isinstance(act.argument, int) or (act.argument is None and act.f in ("increment", "decrement")))
-        return act._replace(f="add", argument=amount(act)) if known else act
+        return act._replace(f="add", argument=get_delta(act)) if known else act
 
     def reads(self, act: Act) -> bool:
         """Return True for a read, and for adding zero."""
-        return amount(act) == 0
+        return get_delta(act) == 0
 
     def commute(self, one: Act, other: Act) -> bool:
         """Return True for two updates without results."""
@@ -63,15 +63,15 @@ class Counter(Model):
         if wanted.result is UNKNOWN:
             return False
         result = self.initial if wanted.result is None else wanted.result
-        distance = result - state - (amount(wanted) if wanted.f == "add-and-get" else 0)
-        return bool(distance * amount(crashed) > 0)
+        distance = result - state - (get_delta(wanted) if wanted.f == "add-and-get" else 0)
+        return bool(distance * get_delta(crashed) > 0)
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say what the act returned."""
         return f"it answered {show(act.result)}"
 
 
-def amount(act: Act) -> int:
+def get_delta(act: Act) -> int:
     """Return what an act adds to the count."""
     if act.f == "read":
         return 0

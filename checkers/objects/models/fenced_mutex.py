@@ -11,9 +11,9 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.objects.model import Act
-from splitbrain.checkers.objects.models.mutex import NO, Mutex
+from splitbrain.checkers.objects.models.mutex import REFUSED, Mutex
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 
 class FencedMutex(Mutex):
@@ -24,19 +24,19 @@ class FencedMutex(Mutex):
 
     def result_of(self, op: Operation) -> Any:
         """Return the token, or false for a refused acquire."""
-        return op.result if op.result == NO else freeze(_token(op.result) if _token(op.result) is not None else _token(op.ext))
+        return op.result if op.result == REFUSED else freeze(_extract_token(op.result) if _extract_token(op.result) is not None else _extract_token(op.ext))
 
     def admit(self, act: Act, where: str) -> None:
         """Require each granted acquire to have a token."""
         super().admit(act, where)
-        if act.f == "acquire" and act.result is not UNKNOWN and act.result != NO and not isinstance(act.result, int):
+        if act.f == "acquire" and act.result is not UNKNOWN and act.result != REFUSED and not isinstance(act.result, int):
             raise HistoryError(f"{where}: acquire without a token", way_out="its value (or ext.token) is a whole number; else --as mutex")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the next state, or nothing if the act is illegal. A crashed acquire gets the smallest token, which forbids the least."""
         holder, last = state
         after = [*super().step(holder, act)]
-        if not after or act.f == "release" or act.result == NO:
+        if not after or act.f == "release" or act.result == REFUSED:
             return [(one, last) for one in after]
         if act.result is UNKNOWN:
             return [(after[0], last if last is None else last + 1)]
@@ -52,12 +52,12 @@ class FencedMutex(Mutex):
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say that the lock is held, or that the token is too low."""
-        if state[0] is None and act.f == "acquire" and act.result != NO:
+        if state[0] is None and act.f == "acquire" and act.result != REFUSED:
             return f"it got token {show(act.result)}, which is not greater than the last one"
         return super().why_not(state[0], act)
 
 
-def _token(value: Any) -> Any:
+def _extract_token(value: Any) -> Any:
     plain = thaw(value) if value is not UNKNOWN else None
     if isinstance(plain, dict):
         return next((plain[name] for name in ("token", "fence") if name in plain), None)

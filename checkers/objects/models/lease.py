@@ -14,9 +14,9 @@ from typing import Any, ClassVar
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.model import Act, Model
 from splitbrain.checkers.objects.operations import UNKNOWN
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
-NO = freeze(False)
+REFUSED = freeze(False)
 
 
 class Lease(Model):
@@ -41,8 +41,8 @@ class Lease(Model):
         if act.f == "release":
             return [(None, last)] if holder == act.process else [state]
         if act.f == "acquire":
-            return [(act.process, last)] if act.result != NO else [state] if holder is not None else []
-        if act.result is UNKNOWN or act.result == NO:
+            return [(act.process, last)] if act.result != REFUSED else [state] if holder is not None else []
+        if act.result is UNKNOWN or act.result == REFUSED:
             return [state]
         if holder != act.process:
             return []
@@ -52,13 +52,13 @@ class Lease(Model):
 
     def reads(self, act: Act) -> bool:
         """Return True for acts that change neither the holder nor the number."""
-        return bool(act.f == "holds" or act.result == NO or (act.f == "use" and act.result is UNKNOWN))
+        return bool(act.f == "holds" or act.result == REFUSED or (act.f == "use" and act.result is UNKNOWN))
 
     def tells(self, act: Act) -> bool:
         """Return True for acts that show who holds the lease, or that some process does."""
         if act.f == "acquire":
-            return bool(act.result == NO)
-        return act.f != "release" and act.result is not UNKNOWN and act.result != NO
+            return bool(act.result == REFUSED)
+        return act.f != "release" and act.result is not UNKNOWN and act.result != REFUSED
 
     def state_text(self, state: Any) -> str:
         """Describe the state, such as `was given to process 3 last, last number 7`."""

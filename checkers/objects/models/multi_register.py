@@ -13,7 +13,7 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.model import Act, Model
 from splitbrain.checkers.objects.operations import UNKNOWN
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.core.errors import HistoryError, UsageError
 
 READS, WRITES = frozenset({"r", "read"}), frozenset({"w", "write"})
 
@@ -42,7 +42,7 @@ class MultiRegister(Model):
 
     def admit(self, act: Act, where: str) -> None:
         """Require one of the formats in the module's docstring."""
-        self.effects[act] = _effect(act, where)
+        self.effects[act] = _compute_effect(act, where)
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the state after the act's writes, or nothing if its reads contradict the state."""
@@ -55,7 +55,7 @@ class MultiRegister(Model):
     def _get_effect(self, act: Act) -> Effect:
         found = self.effects.get(act)
         if found is None:
-            found = self.effects[act] = _effect(act, "op")
+            found = self.effects[act] = _compute_effect(act, "op")
         return found
 
     def reads(self, act: Act) -> bool:
@@ -109,17 +109,17 @@ class MultiRegister(Model):
         return f"it read {', '.join(wrong)}"
 
 
-def _effect(act: Act, where: str) -> Effect:
+def _compute_effect(act: Act, where: str) -> Effect:
     if act.f == "txn":
-        invoked, completed = _micro(act.argument, where), None if act.result is UNKNOWN else _micro(act.result, where)
+        invoked, completed = _parse_micro_ops(act.argument, where), None if act.result is UNKNOWN else _parse_micro_ops(act.result, where)
         if completed is not None and [one[:2] for one in completed] != [one[:2] for one in invoked]:
             raise HistoryError(f"{where}: its completion has other micro-ops than its invocation", way_out="the same, with the values read")
         return _replay(invoked if completed is None else completed, completed is not None)
     if act.f == "write":
-        return _replay([("w", key, value) for key, value in _object(act.argument, where)], True)
+        return _replay([("w", key, value) for key, value in _parse_object(act.argument, where)], True)
     if act.result is UNKNOWN:
-        return Effect({}, {}, frozenset(key for key, _ in _object(act.argument, where, keys=True)))
-    return _replay([("r", key, value) for key, value in _object(act.result, where)], True)
+        return Effect({}, {}, frozenset(key for key, _ in _parse_object(act.argument, where, keys=True)))
+    return _replay([("r", key, value) for key, value in _parse_object(act.result, where)], True)
 
 
 def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
@@ -137,7 +137,7 @@ def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
     return Effect(reads, writes, frozenset(key for _, key, _ in micro), possible)
 
 
-def _micro(value: Any, where: str) -> list[tuple[str, Any, Any]]:
+def _parse_micro_ops(value: Any, where: str) -> list[tuple[str, Any, Any]]:
     """Parse frozen micro-ops into [("r" or "w", key, value)]."""
     items = value[1:] if isinstance(value, tuple) and value[0] == "[" else None
     if items is None or not all(isinstance(one, tuple) and one[0] == "[" and len(one) == 4 and one[1] in READS | WRITES for one in items):
@@ -145,7 +145,7 @@ def _micro(value: Any, where: str) -> list[tuple[str, Any, Any]]:
     return [("r" if one[1] in READS else "w", one[2], one[3]) for one in items]
 
 
-def _object(value: Any, where: str, *, keys: bool = False) -> list[tuple[Any, Any]]:
+def _parse_object(value: Any, where: str, *, keys: bool = False) -> list[tuple[Any, Any]]:
     """Parse a frozen object into [(key, value)]. With `keys`, a list of keys is accepted too."""
     if keys and value is None:
         return []

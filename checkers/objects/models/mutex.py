@@ -12,9 +12,9 @@ from typing import Any, ClassVar
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.model import Act, Model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.core.errors import HistoryError, UsageError
 
-NO = freeze(False)
+REFUSED = freeze(False)
 
 
 class Mutex(Model):
@@ -44,20 +44,20 @@ class Mutex(Model):
 
     def result_of(self, op: Operation) -> Any:
         """Return false for a refused acquire. No other value is a result."""
-        return NO if op.result == NO else UNKNOWN
+        return REFUSED if op.result == REFUSED else UNKNOWN
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the next holder, or nothing if the act is illegal."""
         who = act.process if self.by_process else True
         if act.f == "release":
             return [None] if state == who else []
-        if act.result == NO:
+        if act.result == REFUSED:
             return [state] if state is not None else []
         return [who] if state is None else []
 
     def reads(self, act: Act) -> bool:
         """Return True for a refused acquire."""
-        return bool(act.result == NO)
+        return bool(act.result == REFUSED)
 
     def tells(self, act: Act) -> bool:
         """Return True, because every act depends on the holder."""
@@ -65,7 +65,7 @@ class Mutex(Model):
 
     def part(self, act: Act) -> Hashable:
         """Return the process: in a legal sequence no other process changes the lock between its acquire and its release."""
-        return ("process", act.process) if self.by_process and act.result != NO else None
+        return ("process", act.process) if self.by_process and act.result != REFUSED else None
 
     def state_text(self, state: Any) -> str:
         """Describe the state, such as `is free`."""
@@ -75,4 +75,4 @@ class Mutex(Model):
         """Say why the holder forbids the act."""
         if act.f == "release":
             return "it is not held" if state is None else "another process holds it"
-        return "it was refused as if it were held" if act.result == NO else "it must be free"
+        return "it was refused as if it were held" if act.result == REFUSED else "it must be free"

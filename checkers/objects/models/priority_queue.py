@@ -14,7 +14,7 @@ from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.objects.model import Act
 from splitbrain.checkers.objects.models.containers import Container
 from splitbrain.checkers.objects.operations import UNKNOWN
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 
 class PriorityQueue(Container):
@@ -36,7 +36,7 @@ class PriorityQueue(Container):
         super().admit(act, where)
         if act.f != "insert":
             return
-        kind = _kind(act.argument)
+        kind = _get_comparison_type(act.argument)
         if kind is None or self.kind not in (None, kind):
             raise HistoryError(
                 f"{where}: {show(act.argument)} has no rank among the others", way_out="insert numbers alone, or strings alone"
@@ -82,10 +82,10 @@ class PriorityQueue(Container):
         if put.f != "insert" or got.result is UNKNOWN or got.result is None:
             return False
         low, high = (got.result, put.argument) if self.end == 0 else (put.argument, got.result)
-        return _kind(low) == _kind(high) is not None and bool(thaw(low) < thaw(high))
+        return _get_comparison_type(low) == _get_comparison_type(high) is not None and bool(thaw(low) < thaw(high))
 
 
-def _kind(value: Any) -> type | None:
+def _get_comparison_type(value: Any) -> type | None:
     """Return the type that a value can be compared with: float for all numbers, str for strings, else None."""
     plain = thaw(value)
     return str if isinstance(plain, str) else float if isinstance(plain, int | float) and not isinstance(plain, bool) else None

@@ -10,7 +10,7 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.model import Act, Model
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 
 class Register(Model):

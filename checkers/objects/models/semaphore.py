@@ -10,12 +10,12 @@ from collections.abc import Iterable
 from typing import Any, ClassVar
 
 from splitbrain.checkers.linearizable.operations import freeze
-from splitbrain.checkers.objects.model import Act, Model, whole_number
+from splitbrain.checkers.objects.model import Act, Model, require_integer
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import HistoryError, UsageError
+from splitbrain.harness.core.errors import HistoryError, UsageError
 
-NO = freeze(False)
-ONES = frozenset({"decr", "incr"})
+REFUSED = freeze(False)
+SINGLE_PERMIT_OPS = frozenset({"decr", "incr"})
 
 
 class Semaphore(Model):
@@ -33,31 +33,31 @@ class Semaphore(Model):
 
     def result_of(self, op: Operation) -> Any:
         """Return `REFUSED` for a refused acquire, else UNKNOWN."""
-        return NO if op.result in (NO, 0) else UNKNOWN
+        return REFUSED if op.result in (REFUSED, 0) else UNKNOWN
 
     def admit(self, act: Act, where: str) -> None:
         """Require a valid number of permits, and that the initial number is known."""
-        if act.f in ONES:
+        if act.f in SINGLE_PERMIT_OPS:
             return
         if self.permits is None:
             raise HistoryError(f"{where}: the number of permits at the start is not known", way_out="give it: -o permits=N")
         if act.argument is not None:
-            whole_number(act.argument, where, "the number of permits")
+            require_integer(act.argument, where, "the number of permits")
             if act.argument < 1:
                 raise HistoryError(f"{where}: {act.f} of {act.argument} permits", way_out="one or more, or null for one")
 
     def step(self, state: Any, act: Act) -> Iterable[Any]:
         """Return the new number of free permits, or nothing if the act is illegal. A crashed acquire counts as granted."""
-        permits = amount(act)
+        permits = count_permits(act)
         if act.f in ("release", "incr"):
             return [state + permits]
-        if act.result == NO:
+        if act.result == REFUSED:
             return [state] if state < permits else []
         return [state - permits] if state >= permits else []
 
     def reads(self, act: Act) -> bool:
         """Return True for a refused acquire."""
-        return bool(act.result == NO)
+        return bool(act.result == REFUSED)
 
     def tells(self, act: Act) -> bool:
         """Return True for an acquire, granted or refused."""
@@ -65,7 +65,7 @@ class Semaphore(Model):
 
     def commute(self, one: Act, other: Act) -> bool:
         """Return True for two releases, and for two granted acquires."""
-        if NO in (one.result, other.result):
+        if REFUSED in (one.result, other.result):
             return False
         return (one.f in ("release", "incr")) == (other.f in ("release", "incr"))
 
@@ -73,7 +73,7 @@ class Semaphore(Model):
         """Return True if a release may enable an acquire, or any act a refusal. A release needs no help."""
         if wanted.f in ("release", "incr"):
             return False
-        return wanted.result == NO or crashed.f in ("release", "incr")
+        return wanted.result == REFUSED or crashed.f in ("release", "incr")
 
     def state_text(self, state: Any) -> str:
         """Describe the state, such as `has 2 permits`."""
@@ -81,9 +81,9 @@ class Semaphore(Model):
 
     def why_not(self, state: Any, act: Act) -> str:
         """Say how many permits the act needs."""
-        return f"it was refused as if there were not {amount(act)}" if act.result == NO else f"it needs {amount(act)}"
+        return f"it was refused as if there were not {count_permits(act)}" if act.result == REFUSED else f"it needs {count_permits(act)}"
 
 
-def amount(act: Act) -> int:
+def count_permits(act: Act) -> int:
     """Return how many permits an act takes or adds."""
-    return 1 if act.f in ONES or act.argument is None else int(act.argument)
+    return 1 if act.f in SINGLE_PERMIT_OPS or act.argument is None else int(act.argument)

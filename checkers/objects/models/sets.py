@@ -12,10 +12,10 @@ from typing import Any, ClassVar
 from splitbrain.checkers.linearizable.operations import freeze, show
 from splitbrain.checkers.objects.model import Act, Model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 
 YES, NO = freeze(True), freeze(False)
-ALL = "all"  # observed by a read of all elements, which shows the missing ones too
+ALL_ELEMENTS = "all"  # observed by a read of all elements, which shows the missing ones too
 
 
 class Set(Model):
@@ -67,12 +67,12 @@ class Set(Model):
     def observes(self, act: Act) -> Iterable[Any]:
         """Return the elements whose presence or absence the act shows."""
         if act.f == "read":
-            return () if act.result is UNKNOWN else (ALL, *((element,) for element in act.result[1:]))
+            return () if act.result is UNKNOWN else (ALL_ELEMENTS, *((element,) for element in act.result[1:]))
         return () if act.result is UNKNOWN else ((act.argument,),)
 
     def needless(self, crashed: Act, observed: frozenset[Any]) -> bool:
         """Return True for an add of an element that nobody saw, and for a remove of one that nobody could have missed."""
-        return (crashed.argument,) not in observed and (crashed.f == "add" or ALL not in observed)
+        return (crashed.argument,) not in observed and (crashed.f == "add" or ALL_ELEMENTS not in observed)
 
     def helps(self, state: Any, crashed: Act, wanted: Act) -> bool:
         """Return whether the act adds or removes an element that the wanted result depends on."""

@@ -28,8 +28,8 @@ class UnorderedQueue(Container):
         if not counts:
             return [state] if act.answers(None) else []
         if act.result is UNKNOWN:
-            return [_without(counts, value) for value in counts]
-        return [_without(counts, act.result)] if act.result in counts else []
+            return [_remove_one(counts, value) for value in counts]
+        return [_remove_one(counts, act.result)] if act.result in counts else []
 
     def commute(self, one: Act, other: Act) -> bool:
         """Return True unless one act may take the other's element, or sees whether the queue is empty."""
@@ -63,5 +63,5 @@ class UnorderedQueue(Container):
         return super().state_text(tuple(value for value, count in sorted(state, key=repr) for _ in range(count)))
 
 
-def _without(counts: dict[Any, int], value: Any) -> frozenset[tuple[Any, int]]:
+def _remove_one(counts: dict[Any, int], value: Any) -> frozenset[tuple[Any, int]]:
     return frozenset((other, count - (other == value)) for other, count in counts.items() if count > (other == value))

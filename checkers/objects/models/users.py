@@ -12,10 +12,10 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.linearizable.operations import show
 from splitbrain.checkers.objects.model import Act, Model
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
 
-class UsersModel(Model):
+class UserModel(Model):
     """Wraps a user's model, which gets values as plain JSON. Its attributes `names`, `fs`, `silent` and so on are copied."""
 
     typed: ClassVar[bool] = False

@@ -12,50 +12,50 @@ from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from splitbrain.harness.called import Known, all_meant, in_short, some
-from splitbrain.harness.cluster import Attach, ClusterSpec, LeftOut
+from splitbrain.harness.core.aliases import Aliases, resolve_names, format_exclusions, format_name_list
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, ExcludedContainer
 from splitbrain.harness.clusters.docker import record as docker_record
-from splitbrain.harness.clusters.docker import written
-from splitbrain.harness.clusters.docker.bonds import NodeBonds, bonds
+from splitbrain.harness.clusters.docker import run_data
+from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.states import ContainerState, standing
-from splitbrain.harness.errors import SetupError, UsageError
-from splitbrain.harness.target import Node
+from splitbrain.harness.clusters.docker.states import ContainerState, classify_container
+from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.target import Node
 
 PROJECT, SERVICE, NUMBER, ONEOFF = (f"com.docker.compose.{name}" for name in ("project", "service", "container-number", "oneoff"))
-SHOWN = 12
-TOGETHER_S = 12.0  # `docker stop` gives each container ten seconds
-SPACE = re.compile(r"[,\s]+")
+MAX_PROJECTS_SHOWN = 12
+SAME_STOP_WINDOW_S = 12.0  # `docker stop` gives each container ten seconds
+LABEL_SEPARATOR = re.compile(r"[,\s]+")
 Containers = Sequence[dict[str, Any]]
 
 
-class Choice(NamedTuple):
+class ContainerSelection(NamedTuple):
     """The nodes n1, n2, ... to attach to, and the project's other containers with the reason for leaving each out.
 
     A node's label is its container's name, and its role is the compose service.
     """
 
     nodes: list[Node]
-    left_out: list[LeftOut]
+    left_out: list[ExcludedContainer]
 
 
-def choose(engine: Engine, attach: Attach) -> Choice:
+def select_containers(engine: Engine, attach: Attach) -> ContainerSelection:
     """Select the requested containers that are running.
 
     Raise UsageError for an unknown name, and SetupError if none is running or an explicitly named one is paused.
     """
-    everything, chosen = _found(engine, attach)
+    everything, chosen = _list_containers(engine, attach)
     with engine.translate_errors("looking at the containers to attach to"):
-        states = {each["Id"]: standing(engine, each, chosen) for each in chosen}
+        states = {each["Id"]: classify_container(engine, each, chosen) for each in chosen}
     running = [each for each in chosen if states[each["Id"]].runs]
     if paused := [_name(each) for each in chosen if states[each["Id"]].paused and _is_named(each, attach, running)]:
         problem = f"not running: {', '.join(f'{name} (paused)' for name in paused)}"
         raise SetupError(problem, "nothing was touched", f"docker unpause {' '.join(paused)}")
     if not running:
-        raise _none_runs(chosen, states, _ended_last(engine, chosen))
+        raise _none_running_error(chosen, states, _exited_last(engine, chosen))
     left_out = [_left_out(each, states[each["Id"]].says) for each in chosen if not states[each["Id"]].runs]
-    return Choice(_numbered(running), left_out + _beside(everything, chosen, attach))
+    return ContainerSelection(_number_nodes(running), left_out + _unselected_siblings(everything, chosen, attach))
 
 
 def _is_named(container: dict[str, Any], attach: Attach, running: Containers) -> bool:
@@ -65,7 +65,7 @@ def _is_named(container: dict[str, Any], attach: Attach, running: Containers) ->
     return _labels(container).get(SERVICE) not in {_labels(each).get(SERVICE) for each in running}
 
 
-def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[LeftOut], NodeBonds]:
+def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[ExcludedContainer], NodeSharedNamespaces]:
     """Return the run's nodes, the containers left out, and the namespaces that containers share.
 
     Also record the containers' current state in a volume, so that `splitbrain heal` can restore it after a kill -9.
@@ -73,12 +73,12 @@ def attach_to(engine: Engine, spec: ClusterSpec) -> tuple[list[Node], list[LeftO
     if not engine.image_id(helper_tag()):
         hint = f"splitbrain prepare {spec.target.name} --cluster docker"
         raise SetupError("the fault agent's image is missing", "nothing was touched", hint)
-    nodes, left_out = choose(engine, spec.attach)
+    nodes, left_out = select_containers(engine, spec.attach)
     with engine.translate_errors("finding containers that share a network"):
-        shared = NodeBonds(nodes, bonds(engine))
+        shared = NodeSharedNamespaces(nodes, find_shared_namespaces(engine))
     with engine.translate_errors("recording what the run attaches to"):
-        data_note = written.note(spec.target, spec.run_id, spec.keep_data)
-        docker_record.write(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
+        data_note = run_data.cleanup_label(spec.target, spec.run_id, spec.keep_data)
+        docker_record.write_record(engine, spec.run_id, spec.owner_pid, [node.label for node in nodes], data_note)
     return nodes, left_out, shared
 
 
@@ -88,35 +88,35 @@ def find_nodes(engine: Engine, attach: Attach, must_run: bool = True, ours: bool
     `ours` means that a run created the containers, so they keep the node names of that run.
     """
     if must_run:
-        return choose(engine, attach).nodes
-    _, chosen = _found(engine, attach)
+        return select_containers(engine, attach).nodes
+    _, chosen = _list_containers(engine, attach)
     if ours:
         return _as_nodes(sorted(chosen, key=lambda each: int(_labels(each)[f"{LABEL}.node"][1:])))
     with engine.translate_errors("looking at the containers"):
-        return _numbered([each for each in chosen if not standing(engine, each, chosen).finished] or chosen)
+        return _number_nodes([each for each in chosen if not classify_container(engine, each, chosen).finished] or chosen)
 
 
-def _found(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
+def _list_containers(engine: Engine, attach: Attach) -> tuple[Containers, Containers]:
     """Return all containers, and the selected ones."""
     with engine.translate_errors("looking for the containers to attach to"):
         everything = [each for each in engine.api.containers(all=True) if _labels(each).get(ROLE) in (None, "node")]
     if attach.compose:
-        return everything, _of_project(everything, attach)
+        return everything, _in_project(everything, attach)
     if attach.label:
         return everything, _with_labels(everything, attach.labels)
     return everything, _by_name(everything, attach.containers)
 
 
-def _of_project(everything: Containers, attach: Attach) -> Containers:
+def _in_project(everything: Containers, attach: Attach) -> Containers:
     projects = sorted({_labels(each)[PROJECT] for each in everything if PROJECT in _labels(each)})
     project = attach.compose if attach.compose in projects else _project_name(attach.compose)
     members = [each for each in everything if _labels(each).get(PROJECT) == project and not _is_one_off(each)]
     if not members:
-        available = f"there are: {', '.join(projects[:SHOWN])}" if projects else "start it first: docker compose up -d"
+        available = f"there are: {', '.join(projects[:MAX_PROJECTS_SHOWN])}" if projects else "start it first: docker compose up -d"
         raise UsageError(f"no container belongs to a compose project {attach.compose!r}", "nothing was touched", available)
     if not attach.services:
-        return _in_order(members)
-    found, missing = all_meant(attach.services, [_known(each) for each in members])
+        return _sort_containers(members)
+    found, missing = resolve_names(attach.services, [_container_names(each) for each in members])
     if missing or not found:
         services = sorted({_labels(each).get(SERVICE, "") for each in members})
         raise UsageError(
@@ -125,7 +125,7 @@ def _of_project(everything: Containers, attach: Attach) -> Containers:
             f"its services: {', '.join(services)}",
         )
     keys = {each.key for each in found}
-    return _in_order(each for each in members if each["Id"] in keys)
+    return _sort_containers(each for each in members if each["Id"] in keys)
 
 
 def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
@@ -135,25 +135,25 @@ def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
     """
     found = list(everything)
     for text in wanted:
-        for label in [text] if any(_has(each, text) for each in everything) else filter(None, SPACE.split(text)):
-            found = [each for each in found if _has(each, label)]
+        for label in [text] if any(_has_label(each, text) for each in everything) else filter(None, LABEL_SEPARATOR.split(text)):
+            found = [each for each in found if _has_label(each, label)]
     if not found:
         problem = f"no container has the label {' and '.join(wanted)}"
         raise UsageError(problem, "nothing was touched", "docker ps --format '{{.Names}} {{.Labels}}' shows what there is")
     return sorted(found, key=_name)
 
 
-def _has(container: dict[str, Any], label: str) -> bool:
+def _has_label(container: dict[str, Any], label: str) -> bool:
     key, equals, value = label.partition("=")
     labels = _labels(container)
     return key in labels and (not equals or labels[key] == value)
 
 
 def _by_name(everything: Containers, names: Sequence[str]) -> Containers:
-    found, missing = all_meant(names, [_known(each) for each in everything])
+    found, missing = resolve_names(names, [_container_names(each) for each in everything])
     if missing:
         likely = sorted(everything, key=lambda each: (each["State"] != "running", PROJECT not in _labels(each), _name(each)))
-        available = some([_name(each) for each in likely]) or "none"
+        available = format_name_list([_name(each) for each in likely]) or "none"
         raise UsageError(f"there is no container {', '.join(missing)}", "nothing was touched", f"there are: {available}")
     keys = [each.key for each in found]
     if duplicate := next((each.name for each in found if keys.count(each.key) > 1), ""):
@@ -162,14 +162,14 @@ def _by_name(everything: Containers, names: Sequence[str]) -> Containers:
     return [by_key[key] for key in keys]
 
 
-def _beside(everything: Containers, chosen: Containers, attach: Attach) -> list[LeftOut]:
+def _unselected_siblings(everything: Containers, chosen: Containers, attach: Attach) -> list[ExcludedContainer]:
     """Return the unselected containers of the same projects, which no fault affects."""
     projects = {_labels(each)[PROJECT] for each in chosen if PROJECT in _labels(each)}
     ours = {each["Id"] for each in chosen}
     others = [each for each in everything if _labels(each).get(PROJECT) in projects and each["Id"] not in ours]
     option = "--service" if attach.compose else "--label" if attach.label else "--containers"
     found = []
-    for each in _in_order(others):
+    for each in _sort_containers(others):
         if not _is_one_off(each):
             found.append(_left_out(each, f"left out by {option}"))
         elif each["State"] == "running":
@@ -177,31 +177,31 @@ def _beside(everything: Containers, chosen: Containers, attach: Attach) -> list[
     return found
 
 
-def _left_out(container: dict[str, Any], why: str) -> LeftOut:
-    known = _known(container)
-    return LeftOut(known.name, why, (known.group, *known.also))
+def _left_out(container: dict[str, Any], why: str) -> ExcludedContainer:
+    known = _container_names(container)
+    return ExcludedContainer(known.name, why, (known.group, *known.also))
 
 
-def _none_runs(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:
+def _none_running_error(chosen: Containers, states: dict[str, ContainerState], last: Collection[str]) -> SetupError:
     """Build the error for when no container is running. `last` holds those that exited with the project, and so are not jobs."""
     paused = [_name(each) for each in chosen if states[each["Id"]].paused]
     stopped = [each for each in chosen if states[each["Id"]].finished and each["Id"] in last]
     down = [_name(each) for each in chosen if each in stopped or not (states[each["Id"]].finished or states[each["Id"]].paused)]
     descriptions = {each["Id"]: "stopped" if each in stopped else states[each["Id"]].says for each in chosen}
-    problem = "not running: " + in_short((_name(each), descriptions[each["Id"]]) for each in chosen)
+    problem = "not running: " + format_exclusions((_name(each), descriptions[each["Id"]]) for each in chosen)
     hints = [f"docker {word} {' '.join(names)}" for word, names in (("unpause", paused), ("start", down)) if names]
     return SetupError(problem, "nothing was touched", "; ".join(hints) or "name running containers: docker ps shows them")
 
 
-def _ended_last(engine: Engine, chosen: Containers) -> set[str]:
+def _exited_last(engine: Engine, chosen: Containers) -> set[str]:
     """Return the ids of the containers that exited at about the same time as the last one."""
     with engine.translate_errors("looking at the containers to attach to"):
         finished_at = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
     ends = {name: datetime.fromisoformat(text) for name, text in finished_at.items() if text[:4] > "0001"}
-    return {name for name, end in ends.items() if (max(ends.values()) - end).total_seconds() < TOGETHER_S}
+    return {name for name, end in ends.items() if (max(ends.values()) - end).total_seconds() < SAME_STOP_WINDOW_S}
 
 
-def _in_order(containers: Iterable[dict[str, Any]]) -> Containers:
+def _sort_containers(containers: Iterable[dict[str, Any]]) -> Containers:
     def sort_key(each: dict[str, Any]) -> tuple[str, int, str]:
         number = _labels(each).get(NUMBER, "")
         return _labels(each).get(SERVICE, ""), int(number) if number.isdigit() else 0, _name(each)
@@ -209,7 +209,7 @@ def _in_order(containers: Iterable[dict[str, Any]]) -> Containers:
     return sorted(containers, key=sort_key)
 
 
-def _numbered(containers: Containers) -> list[Node]:
+def _number_nodes(containers: Containers) -> list[Node]:
     """Number the nodes in this order, but let containers that are already called n1, n2, ... keep their names, to avoid confusion."""
     by_number: dict[int, dict[str, Any]] = {}
     for each in containers:
@@ -223,15 +223,15 @@ def _numbered(containers: Containers) -> list[Node]:
 
 
 def _as_nodes(containers: Containers) -> list[Node]:
-    return [Node(f"n{i + 1}", i, _labels(each).get(SERVICE, "node"), _name(each), _known(each).also) for i, each in enumerate(containers)]
+    return [Node(f"n{i + 1}", i, _labels(each).get(SERVICE, "node"), _name(each), _container_names(each).also) for i, each in enumerate(containers)]
 
 
-def _known(container: dict[str, Any]) -> Known:
+def _container_names(container: dict[str, Any]) -> Aliases:
     """Return the names that users may use for a container: redis, redis.2, shop_redis_2, shop-redis, or its id."""
     labels = _labels(container)
     project, service, number = (labels.get(key, "") for key in (PROJECT, SERVICE, NUMBER))
     of_service = (f"{service}-{number}", f"{project}-{service}", f"{project}-{service}-{number}") if service else ()
-    return Known(container["Id"], _name(container), service, (*of_service, container["Id"]), project)
+    return Aliases(container["Id"], _name(container), service, (*of_service, container["Id"]), project)
 
 
 def _project_name(text: str) -> str:
@@ -253,6 +253,6 @@ def _name(container: dict[str, Any]) -> str:
     return str(next((name for name in names if "/" not in name), names[0] if names else container["Id"][:12]))
 
 
-def is_ours(labels: dict[str, str]) -> bool:
+def is_created_by_run(labels: dict[str, str]) -> bool:
     """Return True if these are the labels of a container that a run created."""
     return LABEL in labels

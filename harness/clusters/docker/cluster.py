@@ -12,36 +12,36 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.called import in_short
-from splitbrain.harness.cluster import NOTHING, ClusterSpec, Completed, Diagnosis, LeftOut, Links, Place, Say, Status
-from splitbrain.harness.clusters.commands import until_cancelled
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, ExcludedContainer, LinkController, NodeLocation, Say, Status
+from splitbrain.harness.clusters.commands import run_cancellable
 from splitbrain.harness.clusters.docker import damage as docker_damage
 from splitbrain.harness.clusters.docker import folders as docker_folders
-from splitbrain.harness.clusters.docker import images, leftovers, written
+from splitbrain.harness.clusters.docker import images, leftovers, run_data
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.apart import find_apart, recognised
+from splitbrain.harness.clusters.docker.non_members import find_non_members, detect_members
 from splitbrain.harness.clusters.docker.attach import attach_to
-from splitbrain.harness.clusters.docker.backends import find_backends
-from splitbrain.harness.clusters.docker.bonds import Bonds, NodeBonds
+from splitbrain.harness.clusters.docker.proxy_backends import find_backends
+from splitbrain.harness.clusters.docker.shared_namespaces import SharedNamespaces, NodeSharedNamespaces
 from splitbrain.harness.clusters.docker.endpoints import ADDRESS, Endpoints
-from splitbrain.harness.clusters.docker.ends import Others, judge_end
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, own_labels
+from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
+from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import agent_argv, remove_abandoned
-from splitbrain.harness.clusters.docker.left_behind import Baseline
-from splitbrain.harness.clusters.docker.made import Made, remove_run
-from splitbrain.harness.clusters.docker.nodes import Nodes
+from splitbrain.harness.clusters.docker.lasting_changes import Baseline
+from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
+from splitbrain.harness.clusters.docker.nodes import NodeContainers
 from splitbrain.harness.clusters.docker.restart_risks import ENDING_EFFECTS
-from splitbrain.harness.clusters.node_versions import NodeVersions, offers, other_site
-from splitbrain.harness.errors import LostError, SetupError
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.planes.disks import OWN_VOLUME
-from splitbrain.harness.target import Node, Service, Target, secrets_of
+from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
+from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
 
 T = TypeVar("T")
-THREADS, PENDING_S = 32, 20.0
+THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
 
 
 class DockerCluster:
@@ -49,7 +49,7 @@ class DockerCluster:
 
     name: ClassVar[str] = "docker"
     keeps: ClassVar[bool] = True
-    links: Links | None = None
+    links: LinkController | None = None
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
@@ -58,17 +58,17 @@ class DockerCluster:
         self._pool = ThreadPoolExecutor(THREADS, "docker")
         self._pending: set[Future[Any]] = set()
         self._engine: Engine | None = None
-        self._created: Made | None = None
-        self._nodes: Nodes | None = None
+        self._created: CreatedContainers | None = None
+        self._nodes: NodeContainers | None = None
         self._endpoints: Endpoints | None = None
         self._started = self._ending = self._ended = False
-        self.volumes: dict[str, Any] | None = docker_volumes.ATTACHED if spec.attach else None
+        self.volumes: dict[str, Any] | None = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
         self._versions = NodeVersions(spec.target)
         self._offers: Sequence[Mechanism] = ()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self.left_out: Sequence[LeftOut] = ()
-        self._shared_namespaces = NodeBonds((), Bonds())
+        self.left_out: Sequence[ExcludedContainer] = ()
+        self._shared_namespaces = NodeSharedNamespaces((), SharedNamespaces())
         self.apart: Mapping[str, str] = {}  # nodes that are not members of the target -> the reason
         self.finished: set[str] = set()  # completed jobs, which are not started again
         self.serves: dict[str, bool] = {}  # set by the run: whether each node that the target checked was serving at the end
@@ -90,7 +90,7 @@ class DockerCluster:
         """Build the helper's image, and the nodes' unless the run attaches to existing containers."""
         engine = Engine()
         try:
-            images.make_ready(engine, None if attach else target, offline, say)
+            images.ensure_images(engine, None if attach else target, offline, say)
         finally:
             engine.close()
 
@@ -109,27 +109,27 @@ class DockerCluster:
         self._loop = asyncio.get_running_loop()
         self._engine = engine = await self._in_thread(Engine)
         self._endpoints = Endpoints(engine, self.run_id, self.spec.owner_pid)
-        self._other_runs = Others(engine, self.run_id, self._node)
+        self._other_runs = OtherRuns(engine, self.run_id, self._node)
         if self.spec.attach:
             found, self.left_out, self._shared_namespaces = await self._in_thread(attach_to, engine, self.spec)
-            self.nodes, self.apart = await self._in_thread(recognised, engine, self.spec.target, found)
+            self.nodes, self.apart = await self._in_thread(detect_members, engine, self.spec.target, found)
             self.options = self.spec.target.opt
             self._baseline = await self._in_thread(Baseline, engine, self.nodes)
             for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
                 self.spec.emit("warning", {"says": warning})
-            if written.note(self.spec.target, self.run_id, self.spec.keep_data):
-                self.spec.say(f"the names of all data that clients write contain {written.prefix(self.run_id)}; it is removed at the end")
+            if run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
+                self.spec.say(f"the names of all data that clients write contain {run_data.data_prefix(self.run_id)}; it is removed at the end")
             self.spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in self.left_out]})
             if self.left_out:
-                self.spec.say(f"no fault reaches {in_short((each.name, each.why) for each in self.left_out)}")
+                self.spec.say(f"no fault reaches {format_exclusions((each.name, each.why) for each in self.left_out)}")
         else:
             self._created = await self._in_thread(self._make_network)
-            if self.spec.needs & OWN_VOLUME:
+            if self.spec.needs & EFFECTS_NEEDING_VOLUME:
                 self.volumes = await self._in_thread(self._make_volumes)
                 self._created.devices = dict(self.volumes.get("devices", {}))
         callbacks = (self._on_exit, self._on_start, self._on_stop, self._other_runs.on_signal)
-        self._nodes = Nodes(
-            engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=secrets_of(self.spec.target)
+        self._nodes = NodeContainers(
+            engine, self.nodes, self._created, self._service, self.spec.logs, *callbacks, secrets=list_secrets(self.spec.target)
         )
         self._offers = await self._in_thread(self._find_offers)
         self._nodes.watch()
@@ -155,7 +155,7 @@ class DockerCluster:
 
     async def start(self, nodes: Sequence[str]) -> None:
         """Start the services that are down. A failure raises on the first start; later it emits a `start-failed` event."""
-        labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
+        labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         failed = await self._in_thread(self._containers.start_all, [self._node(name) for name in nodes], labels)
         for name, error in failed.items():
             if not isinstance(error, SetupError) or not self._started:
@@ -182,7 +182,7 @@ class DockerCluster:
         message = self._containers.describe_new_address(self._node(node))
         return Status(seen.running, pids, seen.exit_code, seen.detail, {"moved": message} if message else {})
 
-    async def place(self, node: str) -> Place:
+    async def place(self, node: str) -> NodeLocation:
         """Return the node's current processes, namespaces and addresses."""
         seen, pids = await self._in_thread(self._containers.inspect_with_pids, self._node(node))
         device = self._created.devices.get(node, "") if self._created is not None else ""
@@ -191,7 +191,7 @@ class DockerCluster:
         shared_reason = self._containers.explain_shared_links(seen)
         netns, root = "" if shared_reason else seen.netns, seen.root or "/proc/0"
         neighbour_nodes, neighbour_containers = self._shared_namespaces.neighbours(node) if not shared_reason else ([], [])
-        return Place(
+        return NodeLocation(
             pids,
             netns,
             list(seen.addresses),
@@ -231,7 +231,7 @@ class DockerCluster:
         """Return who else uses the folders that attached containers write to. Created containers share none."""
         if not self.spec.attach:
             return {}
-        return await self._in_thread(docker_folders.whose, self._connected_engine, {name: self._node(name).label for name in nodes})
+        return await self._in_thread(docker_folders.describe_folders, self._connected_engine, {name: self._node(name).label for name in nodes})
 
     async def note_damage(self, files: Mapping[str, Sequence[str]]) -> None:
         """Record damage for `splitbrain heal`, because damage to existing containers outlasts the run."""
@@ -239,7 +239,7 @@ class DockerCluster:
             by_container = {self._node(name).label: names for name, names in files.items()}
             with contextlib.suppress(LostError, SetupError):  # the fault's evidence lists the damage too
                 await self._in_thread(
-                    docker_damage.note, self._connected_engine, own_labels(self.run_id, self.spec.owner_pid, "damage"), by_container
+                    docker_damage.record_damage, self._connected_engine, run_labels(self.run_id, self.spec.owner_pid, "damage"), by_container
                 )
 
     @property
@@ -251,9 +251,9 @@ class DockerCluster:
         """Return the name of the node's container, which is the same for every run."""
         return self._containers.container(self._node(node))
 
-    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
+    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
         """Run a command in the node's container. The exit code is 124 if it timed out and was killed, and 125 if the node is down."""
-        return await until_cancelled(lambda stop: self._containers.exec(self._node(node), argv, timeout_s, env, stop))
+        return await run_cancellable(lambda stop: self._containers.exec(self._node(node), argv, timeout_s, env, stop))
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file, and create its folders."""
@@ -288,7 +288,7 @@ class DockerCluster:
 
     def program(self, name: str) -> str:
         """Return a program's path in the image, or its bare name if it is on PATH."""
-        return self._created_path(images.program(self.spec.target.recipe(), name))
+        return self._created_path(images.program_path(self.spec.target.recipe(), name))
 
     def file(self, name: str) -> str:
         """Return the path of a recipe's file in the image."""
@@ -316,7 +316,7 @@ class DockerCluster:
         for task in self._tasks:
             task.cancel()
         await self.plane.close()
-        await asyncio.to_thread(wait, list(self._pending), stretch(PENDING_S))  # an abandoned step may still create things
+        await asyncio.to_thread(wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S))  # an abandoned step may still create things
         try:
             if self._engine is not None:
                 self._engine.error_class, self._engine.leftovers_note = (
@@ -331,8 +331,8 @@ class DockerCluster:
     def agent_argv(self) -> Sequence[str]:
         """Return the command that runs the fault agent in a helper container."""
         keep = [node.label for node in self.nodes] if self.spec.attach else []
-        host = docker_volumes.ACCESS if self._created is not None and self._created.devices else {}
-        return agent_argv(self.run_id, own_labels(self.run_id, self.spec.owner_pid, "helper"), keep, host)
+        host = docker_volumes.LOOP_DEVICE_ACCESS if self._created is not None and self._created.devices else {}
+        return agent_argv(self.run_id, run_labels(self.run_id, self.spec.owner_pid, "helper"), keep, host)
 
     @property
     def _connected_engine(self) -> Engine:
@@ -340,7 +340,7 @@ class DockerCluster:
         return self._engine
 
     @property
-    def _containers(self) -> Nodes:
+    def _containers(self) -> NodeContainers:
         assert self._nodes is not None, "the cluster is not up"
         return self._nodes
 
@@ -361,7 +361,7 @@ class DockerCluster:
         )
         if self.spec.attach and ports and not self.apart and not self.nodes[0].instance and type(self.spec.target).serves is Target.serves:
             limit_s, called = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
-            self.apart = await find_apart(self._endpoints, self._containers.snapshots, called, ports, limit_s, self.spec.say)
+            self.apart = await find_non_members(self._endpoints, self._containers.snapshots, called, ports, limit_s, self.spec.say)
         self.spec.emit("endpoints", self._endpoints.describe(self._containers.snapshots))
         other = sorted({way.how for way in self._endpoints.routes.values() if way.how != ADDRESS})
         if other:
@@ -406,7 +406,7 @@ class DockerCluster:
 
     def _service(self, node: Node) -> Service:
         target = self.runs(node.name)
-        return target.service(node, other_site(self, lambda name: images.program(target.recipe(), name)))
+        return target.service(node, site_for_version(self, lambda name: images.program_path(target.recipe(), name)))
 
     def runs(self, node: str) -> Target:
         """Return the target version that the node runs now, or will run after its next start."""
@@ -423,20 +423,20 @@ class DockerCluster:
 
     # Blocking steps, each in a thread of the pool.
 
-    def _make_network(self) -> Made:
+    def _make_network(self) -> CreatedContainers:
         with self._connected_engine.translate_errors("looking at the images"):
             missing = [tag for tag in (self._image(), images.helper_tag()) if not self._connected_engine.image_id(tag)]
         if missing:
             hint = f"splitbrain prepare {self.spec.target.name} --cluster docker"
             raise SetupError(f"missing image: {', '.join(missing)}", "nothing was started", hint)
-        created = Made(self._connected_engine, self.run_id, self.spec.owner_pid, self._image())
+        created = CreatedContainers(self._connected_engine, self.run_id, self.spec.owner_pid, self._image())
         with self._connected_engine.translate_errors("making a network"):
             created.make_network()
         return created
 
     def _make_volumes(self) -> dict[str, Any]:
         with self._connected_engine.translate_errors("making disks for the nodes"):
-            return docker_volumes.make(self._connected_engine, self.run_id, self.spec.owner_pid, [node.name for node in self.nodes])
+            return docker_volumes.create_disks(self._connected_engine, self.run_id, self.spec.owner_pid, [node.name for node in self.nodes])
 
     def _make_node(self, node: Node) -> None:
         assert self._created is not None
@@ -446,7 +446,7 @@ class DockerCluster:
     def _find_offers(self) -> Sequence[Mechanism]:
         with self._connected_engine.translate_errors("looking at the images"):
             how = "a container of the other image, with the same volume and address"
-            return offers(
+            return version_mechanisms(
                 self.spec.target, bool(self.spec.attach), how, lambda target: bool(self._connected_engine.image_id(self._image(target)))
             )
 
@@ -462,12 +462,12 @@ class DockerCluster:
         """Restart attached containers that are down and remove the run's data from them. Return a message for each failure."""
         if not self.spec.attach or self._nodes is None:
             return []
-        labels = own_labels(self.run_id, self.spec.owner_pid, "holds")
+        labels = run_labels(self.run_id, self.spec.owner_pid, "holds")
         left, moved = await self._in_thread(self._nodes.restore, [node for node in self.nodes if node.name not in self.finished], labels)
         for name, message in moved.items():  # reported even if the heal failed
             self.spec.emit("address-changed", {"node": name, "says": message})
-        if self._started and self.needs_tidying and written.note(self.spec.target, self.run_id, self.spec.keep_data):
-            removed, remaining = await written.remove(self.spec.target, self, self.run_id)
+        if self._started and self.needs_tidying and run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
+            removed, remaining = await run_data.remove_run_data(self.spec.target, self, self.run_id)
             self.spec.emit("tidied", {"removed": removed, "left": remaining})
             left += [remaining] if remaining else []
         if self._baseline is not None:
@@ -487,7 +487,7 @@ class DockerCluster:
             else:
                 left += remove_run(self._connected_engine, self.run_id)[1]
                 if not left:
-                    docker_record.forget(self._connected_engine, self.run_id)
+                    docker_record.remove_record(self._connected_engine, self.run_id)
             remove_abandoned(self._connected_engine)
         self._connected_engine.close()
         if left:
@@ -512,7 +512,7 @@ class DockerCluster:
 
     def _on_exit(self, node: str, code: int, last: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
-        end = judge_end(self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
+        end = classify_exit(self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
         self.finished |= {node} if end.finished else set()
         self._emit_threadsafe(end.kind, {"node": node, "code": code, "says": end.says})
 

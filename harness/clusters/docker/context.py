@@ -16,13 +16,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 
 DEFAULT = "default"
 SOCKET = "/var/run/docker.sock"
 PLAIN_PORT, TLS_PORT = 2375, 2376
 LOOPBACK = ("localhost", "::1", "127.")
-LEFT = "nothing was started"
+NOTHING_STARTED = "nothing was started"
 
 
 class Tls(NamedTuple):
@@ -51,15 +51,15 @@ class Endpoint(NamedTuple):
         return host if host and not host.startswith(LOOPBACK) else "127.0.0.1"
 
 
-def endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
+def find_engine_endpoint(env: Mapping[str, str] | None = None) -> Endpoint:
     """Return the Engine that this environment selects. Raise SetupError for a context or address that `docker` also rejects."""
     env = os.environ if env is None else env
     folder = Path(env.get("DOCKER_CONFIG") or Path.home() / ".docker")
-    name = DEFAULT if env.get("DOCKER_HOST") else env.get("DOCKER_CONTEXT") or _chosen(folder) or DEFAULT
-    return _of_environment(env, folder) if name == DEFAULT else _of_context(folder / "contexts", name)
+    name = DEFAULT if env.get("DOCKER_HOST") else env.get("DOCKER_CONTEXT") or _current_context(folder) or DEFAULT
+    return _from_environment(env, folder) if name == DEFAULT else _from_context(folder / "contexts", name)
 
 
-def _chosen(folder: Path) -> str:
+def _current_context(folder: Path) -> str:
     """Return the context selected by `docker context use`. An unreadable file is ignored, as by `docker`."""
     with contextlib.suppress(OSError, ValueError):
         found = json.loads((folder / "config.json").read_bytes())
@@ -67,32 +67,32 @@ def _chosen(folder: Path) -> str:
     return ""
 
 
-def _of_environment(env: Mapping[str, str], folder: Path) -> Endpoint:
+def _from_environment(env: Mapping[str, str], folder: Path) -> Endpoint:
     verify = bool(env.get("DOCKER_TLS_VERIFY"))
     use_tls = verify or bool(env.get("DOCKER_TLS"))
     default = f"tcp://localhost:{TLS_PORT}" if use_tls else f"unix://{SOCKET}"
-    url = address(env.get("DOCKER_HOST", "").strip() or default)
+    url = normalize_address(env.get("DOCKER_HOST", "").strip() or default)
     if not use_tls or not url.startswith("tcp:"):
         return Endpoint(url)
     certificates = Path(env.get("DOCKER_CERT_PATH") or folder)
     ca, cert, key = (str(certificates / f"{each}.pem") for each in ("ca", "cert", "key"))
     if not os.path.isfile(ca):
-        raise SetupError(f"DOCKER_TLS… requires TLS, but there is no {ca}", LEFT, "set DOCKER_CERT_PATH to the certificates' folder")
+        raise SetupError(f"DOCKER_TLS… requires TLS, but there is no {ca}", NOTHING_STARTED, "set DOCKER_CERT_PATH to the certificates' folder")
     has_client_cert = os.path.isfile(cert) and os.path.isfile(key)
     return Endpoint(url, Tls(ca, cert if has_client_cert else "", key if has_client_cert else "", verify))
 
 
-def _of_context(contexts: Path, name: str) -> Endpoint:
+def _from_context(contexts: Path, name: str) -> Endpoint:
     digest = hashlib.sha256(name.encode()).hexdigest()
     hint = "docker context ls lists them; docker context use NAME, or DOCKER_CONTEXT=NAME, selects one"
     try:
         found: Any = json.loads((contexts / "meta" / digest / "meta.json").read_bytes())
         engine = dict(found["Endpoints"]["docker"])
     except FileNotFoundError:
-        raise SetupError(f"Docker's current context is {name!r}, which does not exist", LEFT, hint) from None
+        raise SetupError(f"Docker's current context is {name!r}, which does not exist", NOTHING_STARTED, hint) from None
     except (OSError, ValueError, KeyError, TypeError) as error:
-        raise SetupError(f"Docker's context {name!r} cannot be read: {error!r}", LEFT, hint) from error
-    url = address(engine.get("Host") or f"unix://{SOCKET}")
+        raise SetupError(f"Docker's context {name!r} cannot be read: {error!r}", NOTHING_STARTED, hint) from error
+    url = normalize_address(engine.get("Host") or f"unix://{SOCKET}")
     files = contexts / "tls" / digest / "docker"
     ca, cert, key = (str(files / f"{each}.pem") if (files / f"{each}.pem").is_file() else "" for each in ("ca", "cert", "key"))
     verify = not engine.get("SkipTLSVerify")
@@ -100,7 +100,7 @@ def _of_context(contexts: Path, name: str) -> Endpoint:
     return Endpoint(url, tls, name)
 
 
-def address(text: str) -> str:
+def normalize_address(text: str) -> str:
     """Complete an address (`host`, `host:port`, `tcp://`, `unix://`) as `docker` does. Raise SetupError if it is invalid."""
     kind, separator, rest = text.partition("://")
     if not separator:
@@ -115,5 +115,5 @@ def address(text: str) -> str:
             host = parts.hostname or "localhost"
             return f"tcp://{f'[{host}]' if ':' in host else host}:{parts.port or PLAIN_PORT}{parts.path.rstrip('/')}"
     raise SetupError(
-        f"no Docker Engine can be reached at {text!r}", LEFT, "unix:///path, tcp://host:port or ssh://user@host in DOCKER_HOST"
+        f"no Docker Engine can be reached at {text!r}", NOTHING_STARTED, "unix:///path, tcp://host:port or ssh://user@host in DOCKER_HOST"
     )

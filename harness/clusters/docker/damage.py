@@ -11,21 +11,21 @@ import secrets
 from collections.abc import Iterable, Mapping, Sequence
 
 from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine
-from splitbrain.harness.planes.damaged_files import STAY, in_words, united
+from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files, merge_damaged_files
 
-FILES = f"{LABEL}.damaged"
-MOST = 200  # per container
+DAMAGED_FILES_LABEL = f"{LABEL}.damaged"
+MAX_RECORDED_FILES = 200  # per container
 
 
-def note(engine: Engine, labels: Mapping[str, str], files: Mapping[str, Sequence[str]]) -> None:
+def record_damage(engine: Engine, labels: Mapping[str, str], files: Mapping[str, Sequence[str]]) -> None:
     """Record these files, given as container -> file names."""
-    short = {name: [*each[:MOST], *([f"{len(each) - MOST} more"] if len(each) > MOST else [])] for name, each in files.items()}
+    short = {name: [*each[:MAX_RECORDED_FILES], *([f"{len(each) - MAX_RECORDED_FILES} more"] if len(each) > MAX_RECORDED_FILES else [])] for name, each in files.items()}
     with engine.translate_errors("recording the damage"):
         volume = f"sb-{labels[RUN]}-damage-{secrets.token_hex(3)}"
-        engine.api.create_volume(volume, labels={**labels, FILES: json.dumps(short)})
+        engine.api.create_volume(volume, labels={**labels, DAMAGED_FILES_LABEL: json.dumps(short)})
 
 
-def told(things: Iterable[Mapping[str, str]]) -> str:
+def describe_damage(things: Iterable[Mapping[str, str]]) -> str:
     """Describe a run's damage from the labels of its leftover objects. Return "" if there is none."""
-    files = united(json.loads(labels[FILES]) for labels in things if FILES in labels)
-    return f"{STAY}: {in_words(files)}" if files else ""
+    files = merge_damaged_files(json.loads(labels[DAMAGED_FILES_LABEL]) for labels in things if DAMAGED_FILES_LABEL in labels)
+    return f"{DAMAGE_REMAINS}: {format_damaged_files(files)}" if files else ""

@@ -19,22 +19,22 @@ from typing import Any, NamedTuple
 
 from docker.errors import APIError
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.clusters.docker.engine import Engine, own_labels
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
-from splitbrain.harness.clusters.docker.helper import Frames, attach, create, remove
+from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container
 from splitbrain.harness.clusters.docker.images import FORWARD
-from splitbrain.harness.clusters.docker.look import Seen
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
+from splitbrain.harness.core.errors import SetupError
 
-CONNECT_S, LISTEN_S = 0.7, 5.0
-HELLO_S = 30.0
-INNER = 20000  # first port that a published forwarder listens on, inside its container
+CONNECT_TIMEOUT_S, LISTEN_TIMEOUT_S = 0.7, 5.0
+FORWARDER_TIMEOUT_S = 30.0
+FIRST_FORWARDER_PORT = 20000  # first port that a published forwarder listens on, inside its container
 
 ADDRESS, PUBLISHED, FORWARDER = "container address", "published port", "forwarder"
 
 
-class Way(NamedTuple):
+class Route(NamedTuple):
     """How one port of one node is reached. `fixed` is the forwarder's address, or None for routes whose address may change."""
 
     how: str
@@ -45,24 +45,24 @@ class Forwarder:
     """A forwarder container for a set of ports. It exits when our connection to its stdin closes."""
 
     def __init__(self, engine: Engine, run_id: str, owner_pid: int) -> None:
-        self._engine, self._run_id, self._labels = engine, run_id, own_labels(run_id, owner_pid, "forwarder")
+        self._engine, self._run_id, self._labels = engine, run_id, run_labels(run_id, owner_pid, "forwarder")
         self._container = ""
         self._stream: socket.socket | None = None
-        self._frames, self._unread, self._request_lock = Frames(), b"", threading.Lock()
+        self._frames, self._unread, self._request_lock = FrameParser(), b"", threading.Lock()
         self.addresses: dict[tuple[str, int], tuple[str, int]] = {}
 
     def open(self, wanted: Sequence[tuple[str, str, int]], published: bool) -> None:
         """Start forwarding each (node, container, port), on the Engine host's loopback or through published ports."""
         name = f"sb-{self._run_id}-forward-{secrets.token_hex(2)}"
-        routes = [[node, container, port, INNER + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
+        routes = [[node, container, port, FIRST_FORWARDER_PORT + i if published else 0] for i, (node, container, port) in enumerate(wanted)]
         command = ["python3", "-I", "-u", FORWARD, json.dumps({"bind": "0.0.0.0" if published else "127.0.0.1", "ways": routes})]
         inner = [route[3] for route in routes]
         extra: dict[str, Any] = {}
         if published:
             bindings = dict.fromkeys(inner, ("127.0.0.1" if self._engine.host == "127.0.0.1" else "0.0.0.0", None))
             extra = {"host": {"network_mode": "bridge", "port_bindings": bindings}, "ports": inner}
-        self._container = create(self._engine, name, command, self._labels, **extra)
-        self._stream = attach(self._engine, self._container)
+        self._container = create_helper(self._engine, name, command, self._labels, **extra)
+        self._stream = attach_stdio(self._engine, self._container)
         self._engine.api.start(self._container)
         announced = self._read_line()
         if published:
@@ -83,7 +83,7 @@ class Forwarder:
         """Return the forwarder's next JSON line. Raise OSError if it has exited."""
         assert self._stream is not None
         errors = b""
-        self._stream.settimeout(stretch(HELLO_S))
+        self._stream.settimeout(scale_limit(FORWARDER_TIMEOUT_S))
         while b"\n" not in self._unread:
             data = self._stream.recv(65536)
             if not data:
@@ -102,7 +102,7 @@ class Forwarder:
             self._stream.close()
         if self._container:
             with contextlib.suppress(APIError):
-                remove(self._engine, self._container)
+                remove_container(self._engine, self._container)
 
 
 class Endpoints:
@@ -112,9 +112,9 @@ class Endpoints:
         self._engine, self._run_id, self._owner_pid = engine, run_id, owner_pid
         self._forwarders: list[Forwarder] = []
         self._lock = threading.Lock()
-        self.routes: dict[tuple[str, int], Way] = {}
+        self.routes: dict[tuple[str, int], Route] = {}
 
-    async def choose(self, seen: Mapping[str, Seen], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True) -> None:
+    async def choose(self, seen: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True) -> None:
         """Find a route to each port of each node. If `patient`, wait for services that are starting; otherwise a refusal is final."""
         wanted = [(node, port) for node in seen for port in (ports[node] if isinstance(ports, Mapping) else ports)]
         probes = (self._probe(seen[node].address, seen[node].published.get(port), port, patient) for node, port in wanted)
@@ -128,7 +128,7 @@ class Endpoints:
         if closed:
             await self._forward(closed, seen)
 
-    def endpoint(self, node: str, port: int, seen: Seen) -> tuple[str, int]:
+    def endpoint(self, node: str, port: int, seen: ContainerSnapshot) -> tuple[str, int]:
         """Return where clients reach this port: by the probed route, or else at the container's address."""
         route = self.routes.get((node, port))
         if route is not None and route.fixed is not None:
@@ -137,7 +137,7 @@ class Endpoints:
             return self._engine.host, seen.published.get(port, port)
         return seen.address, port
 
-    def describe(self, seen: Mapping[str, Seen]) -> dict[str, str]:
+    def describe(self, seen: Mapping[str, ContainerSnapshot]) -> dict[str, str]:
         """Return node -> a description of how its ports are reached."""
         shown: dict[str, list[str]] = {}
         for (node, port), route in self.routes.items():
@@ -145,15 +145,15 @@ class Endpoints:
             shown.setdefault(node, []).append(f"{route.how} {host}:{number}")
         return {node: "; ".join(routes) for node, routes in shown.items()}
 
-    async def is_listening(self, node: str, port: int, seen: Seen) -> bool:
+    async def is_listening(self, node: str, port: int, seen: ContainerSnapshot) -> bool:
         """Return True if something in the container listens on this port.
 
         A forwarder, like Docker's proxy for published ports, accepts every connection and closes it some time later. On a busy machine no
         wait is long enough to tell that from a silent server, so for those routes the container itself is checked.
         """
-        how = self.routes.get((node, port), Way(ADDRESS)).how
+        how = self.routes.get((node, port), Route(ADDRESS)).how
         if how == ADDRESS:
-            return await _reach_container(seen.address, port) == "open"
+            return await _try_container(seen.address, port) == "open"
         with self._engine.translate_errors(f"looking at {node}'s ports"):
             if how == PUBLISHED:
                 shown = {node: await asyncio.to_thread(self._engine.api.inspect_container, seen.container)}
@@ -164,24 +164,24 @@ class Endpoints:
             except OSError as error:
                 raise SetupError(f"the forwarder to {node} failed: {error}", "nothing was run", "run again; splitbrain doctor") from error
 
-    async def _probe(self, address: str, host_port: int | None, port: int, patient: bool) -> Way | None:
+    async def _probe(self, address: str, host_port: int | None, port: int, patient: bool) -> Route | None:
         """Try the container's address and then the published port. Return the route that works, or None."""
-        deadline = time.monotonic() + LISTEN_S
+        deadline = time.monotonic() + LISTEN_TIMEOUT_S
         while True:
-            answer = await _reach_container(address, port)
+            answer = await _try_container(address, port)
             if answer == "open":
-                return Way(ADDRESS)
-            if host_port is not None and await reach(self._engine.host, host_port) == "open":
-                return Way(PUBLISHED)
+                return Route(ADDRESS)
+            if host_port is not None and await try_connect(self._engine.host, host_port) == "open":
+                return Route(PUBLISHED)
             if answer == "refused" and not patient:
-                return Way(ADDRESS)
+                return Route(ADDRESS)
             if answer == "silent" or time.monotonic() > deadline:
                 return None
             await asyncio.sleep(0.05)  # refused: the service may still be starting
 
-    async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, Seen]) -> None:
+    async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, ContainerSnapshot]) -> None:
         """Use a forwarder for ports that only it can reach, and for containers whose address does not answer at all."""
-        self.routes |= dict.fromkeys(closed, Way(ADDRESS))
+        self.routes |= dict.fromkeys(closed, Route(ADDRESS))
         ports_to_forward = [(node, seen[node].container, port) for node, port in closed]
         for published in (False, True):
             forwarder = Forwarder(self._engine, self._run_id, self._owner_pid)
@@ -189,7 +189,7 @@ class Endpoints:
                 self._forwarders.append(forwarder)  # at once, so that it is removed even if this task is cancelled
             try:
                 await asyncio.to_thread(forwarder.open, ports_to_forward, published)
-                usable = await reach(*forwarder.addresses[closed[0]]) == "open"
+                usable = await try_connect(*forwarder.addresses[closed[0]]) == "open"
                 accepted_inside = (
                     [await asyncio.to_thread(forwarder.accepts, container, port) for _, container, port in ports_to_forward]
                     if usable
@@ -199,12 +199,12 @@ class Endpoints:
                 usable = False
             if usable:
                 # Asked after the forwarder: a slow service may have begun to listen since the first probe.
-                direct = await asyncio.gather(*(_reach_container(seen[node].address, port) for node, port in closed))
+                direct = await asyncio.gather(*(_try_container(seen[node].address, port) for node, port in closed))
                 unreachable = [
                     (key, answer, accepts) for key, answer, accepts in zip(closed, direct, accepted_inside, strict=True) if answer != "open"
                 ]
                 if any(accepts or (answer == "silent" and seen[node].running) for (node, _), answer, accepts in unreachable):
-                    self.routes |= {key: Way(FORWARDER, forwarder.addresses[key]) for key, _, _ in unreachable}
+                    self.routes |= {key: Route(FORWARDER, forwarder.addresses[key]) for key, _, _ in unreachable}
                     return
             await asyncio.to_thread(forwarder.close)
             if usable:
@@ -218,15 +218,15 @@ class Endpoints:
             self._forwarders.clear()
 
 
-async def _reach_container(address: str, port: int) -> str:
+async def _try_container(address: str, port: int) -> str:
     """Call `try_connect` for a container that may have no address."""
-    return await reach(address, port) if address else "silent"
+    return await try_connect(address, port) if address else "silent"
 
 
-async def reach(host: str, port: int, stays_s: float = 0.0) -> str:
+async def try_connect(host: str, port: int, stays_s: float = 0.0) -> str:
     """Connect and return "open", "refused" or "silent". With `stays_s`, the connection must also stay open that long or send data."""
     try:
-        reader, writer = await asyncio.wait_for(asyncio.open_connection(host, port), stretch(CONNECT_S))
+        reader, writer = await asyncio.wait_for(asyncio.open_connection(host, port), scale_limit(CONNECT_TIMEOUT_S))
     except ConnectionRefusedError:
         return "refused"
     except (OSError, TimeoutError):
@@ -234,7 +234,7 @@ async def reach(host: str, port: int, stays_s: float = 0.0) -> str:
     try:
         if stays_s:
             with contextlib.suppress(TimeoutError):
-                if not await asyncio.wait_for(reader.read(1), stretch(stays_s)):
+                if not await asyncio.wait_for(reader.read(1), scale_limit(stays_s)):
                     return "refused"
         return "open"
     except OSError:

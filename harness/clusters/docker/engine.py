@@ -19,17 +19,17 @@ import requests
 import urllib3
 from docker.errors import APIError, DockerException, NotFound
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.clusters.docker.context import endpoint
-from splitbrain.harness.clusters.docker.road import EngineTunnel, OnePool
-from splitbrain.harness.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker.context import find_engine_endpoint
+from splitbrain.harness.clusters.docker.tunnel import EngineTunnel, SinglePoolAdapter
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
 
 LABEL = "splitbrain"
 RUN, ROLE, OWNER, STARTED, HOST, ATTACHED = (
     f"{LABEL}.{name}" for name in ("run", "role", "owner", "owner-start", "owner-host", "attached")
 )
 TIMEOUT_S = 30.0
-CONNECTIONS = 64
+MAX_CONNECTIONS = 64
 
 
 class Engine:
@@ -44,17 +44,17 @@ class Engine:
     def __init__(self, timeout_s: float = TIMEOUT_S) -> None:
         self.error_class: type[SplitbrainError] = SetupError
         self.leftovers_note = "nothing was started"
-        self._timeout_s, timeout_s = timeout_s, stretch(timeout_s)
-        self.endpoint = endpoint()
+        self._timeout_s, timeout_s = timeout_s, scale_limit(timeout_s)
+        self.endpoint = find_engine_endpoint()
         self._tunnel: EngineTunnel | None = None
         try:
             if not self.endpoint.url.startswith("unix:"):
                 self._tunnel = EngineTunnel(self.endpoint)
             socket = f"unix://{self._tunnel.path}" if self._tunnel is not None else self.endpoint.url
-            self.api: Any = docker.DockerClient(base_url=socket, timeout=timeout_s, max_pool_size=CONNECTIONS).api
+            self.api: Any = docker.DockerClient(base_url=socket, timeout=timeout_s, max_pool_size=MAX_CONNECTIONS).api
             if self._tunnel is not None:
                 self.api.get_adapter("http+docker://localhost").close()
-                self.api.mount("http+docker://", OnePool(f"http+{socket}", timeout_s, max_pool_size=CONNECTIONS))
+                self.api.mount("http+docker://", SinglePoolAdapter(f"http+{socket}", timeout_s, max_pool_size=MAX_CONNECTIONS))
         except (DockerException, requests.RequestException, OSError, ValueError) as error:
             reason = self._reason(error)
             if self._tunnel is not None:
@@ -69,15 +69,15 @@ class Engine:
     @contextlib.contextmanager
     def translate_errors(self, doing: str) -> Iterator[None]:
         """Turn Docker's exceptions in the block into the message "<doing> failed: <why>", and scale timeouts to the current load."""
-        self.api.timeout = stretch(self._timeout_s)
+        self.api.timeout = scale_limit(self._timeout_s)
         try:
             yield
         except NotFound as error:
             raise self.error_class(
-                f"{doing} failed: {explanation(error)}", "", "splitbrain heal removes what the run created; then run again"
+                f"{doing} failed: {format_api_error(error)}", "", "splitbrain heal removes what the run created; then run again"
             ) from error
         except APIError as error:
-            raise self.error_class(f"{doing} failed: {explanation(error)}", "", "splitbrain doctor; docker info") from error
+            raise self.error_class(f"{doing} failed: {format_api_error(error)}", "", "splitbrain doctor; docker info") from error
         except (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, ConnectionError, TimeoutError) as error:
             reason = self._reason(error)
             raise self.error_class(
@@ -87,7 +87,7 @@ class Engine:
     def _reason(self, error: BaseException) -> str:
         """Return the Engine's address with the tunnel's error, or else with the root cause of the SDK's exception."""
         tunnel_error = self._tunnel.recent_error() if self._tunnel is not None else ""
-        return f"{self.endpoint}: {tunnel_error or plain_reason(error)}"
+        return f"{self.endpoint}: {tunnel_error or root_cause(error)}"
 
     def _hint(self, reason: str) -> str:
         """Return the hint for an Engine that does not answer."""
@@ -129,12 +129,12 @@ class Engine:
             self._tunnel.close()
 
 
-def explanation(error: APIError) -> str:
+def format_api_error(error: APIError) -> str:
     """Return the Engine's error message on one line."""
     return " ".join(str(error.explanation or error).split())[:400]
 
 
-def plain_reason(error: BaseException) -> str:
+def root_cause(error: BaseException) -> str:
     """Return the root cause of a chain of exceptions as text."""
     found: BaseException | None = error
     reason = str(error)
@@ -148,13 +148,13 @@ def plain_reason(error: BaseException) -> str:
     return " ".join(reason.split())[:300]
 
 
-def own_labels(run_id: str, owner_pid: int, role: str) -> dict[str, str]:
+def run_labels(run_id: str, owner_pid: int, role: str) -> dict[str, str]:
     """Return the labels that go on every object that a run creates."""
     pid = owner_pid or os.getpid()
     return {LABEL: "1", RUN: run_id, ROLE: role, OWNER: str(pid), STARTED: start_time(pid), HOST: host_identity()}
 
 
-def owner_lives(labels: Mapping[str, str]) -> bool:
+def is_owner_alive(labels: Mapping[str, str]) -> bool:
     """Return True if the run's owner process may be alive. An owner on another machine counts as alive."""
     if labels.get(HOST, "") != host_identity():
         return True

@@ -18,21 +18,21 @@ from typing import Any
 import msgspec
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.engine import Engine, own_labels
+from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.restart_risks import assess_restart
-from splitbrain.harness.systems.facts import Container
-from splitbrain.harness.target import Node
+from splitbrain.harness.core.protocols.containers import Container
+from splitbrain.harness.core.protocols.target import Node
 
-IN_FILE, LONGEST = "_FILE", 1000  # a larger file is not a user name or password
-LISTENS = "0A"  # a socket's state in /proc/net/tcp
+FILE_SUFFIX, MAX_SECRET_BYTES = "_FILE", 1000  # a larger file is not a user name or password
+TCP_LISTEN = "0A"  # a socket's state in /proc/net/tcp
 TABLES = ("tcp", "tcp6")
-READ = """import glob, json, sys
+READ_TABLES_SCRIPT = """import glob, json, sys
 print(json.dumps({p: [open(path).read() for t in ('tcp', 'tcp6') for path in glob.glob(f'/proc/{p}/net/{t}')] for p in sys.argv[1:]}))"""
 
 
-def containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
+def inspect_containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
     """Return node -> the facts about its container."""
     with engine.translate_errors("looking at the containers"):
         shown = {node.name: engine.api.inspect_container(node.label) for node in nodes}
@@ -41,7 +41,7 @@ def containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Container]:
     found = {}
     for node in nodes:
         each = _container(node, shown[node.name], tuple(listed[node.name].values()), ports.get(node.name, ()))
-        found[node.name] = msgspec.structs.replace(each, env={**each.env, **_in_files(engine, shown[node.name]["Id"], each.env)})
+        found[node.name] = msgspec.structs.replace(each, env={**each.env, **_read_file_variables(engine, shown[node.name]["Id"], each.env)})
     return found
 
 
@@ -51,19 +51,19 @@ def read_listening_ports(engine: Engine, shown: Mapping[str, Mapping[str, Any]])
     return _ports(engine, listed)
 
 
-def _in_files(engine: Engine, container: str, env: Mapping[str, str]) -> dict[str, str]:
+def _read_file_variables(engine: Engine, container: str, env: Mapping[str, str]) -> dict[str, str]:
     """Read the variables that are passed as files, as images do for secrets: NAME_FILE is the path of the value of NAME."""
     found = {}
     for name, path in env.items():
-        if not name.endswith(IN_FILE) or not path.startswith("/") or name.removesuffix(IN_FILE) in env:
+        if not name.endswith(FILE_SUFFIX) or not path.startswith("/") or name.removesuffix(FILE_SUFFIX) in env:
             continue
         try:
             stream, stat = engine.api.get_archive(container, path)
-            if stat["size"] > LONGEST:
+            if stat["size"] > MAX_SECRET_BYTES:
                 continue
             with tarfile.open(fileobj=io.BytesIO(b"".join(stream))) as tar:
                 content = tar.extractfile(tar.next() or "")
-                found[name.removesuffix(IN_FILE)] = content.read().decode().strip() if content else ""
+                found[name.removesuffix(FILE_SUFFIX)] = content.read().decode().strip() if content else ""
         except (APIError, tarfile.TarError, KeyError, UnicodeDecodeError):  # missing, a folder, or not text: not a secret
             continue
     return found
@@ -114,7 +114,7 @@ def _argv(pid: int, text: str) -> tuple[str, ...]:
 
 def _ports(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, tuple[int, ...]]:
     """Return node -> the listening ports in its network namespace."""
-    return {name: listening(table) for name, table in _read_tables(engine, listed).items()}
+    return {name: parse_listening_ports(table) for name, table in _read_tables(engine, listed).items()}
 
 
 def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
@@ -127,16 +127,16 @@ def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ..
     """Return node -> its socket tables. `listed` maps each node to its processes."""
     first = {name: next(iter(found), 0) for name, found in listed.items()}
     tables: dict[str, list[str]] = {}
-    if all(_is_here(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
+    if all(_is_local_process(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
         tables = {str(pid): [_read(f"/proc/{pid}/net/{table}") for table in TABLES] for pid in first.values() if pid}
     elif engine.image_id(helper_tag()):
         pids = [str(pid) for pid in first.values() if pid]
-        done = run_once(engine, ["python3", "-I", "-c", READ, *pids], own_labels(f"once{os.getpid()}", 0, "once"))
+        done = run_once(engine, ["python3", "-I", "-c", READ_TABLES_SCRIPT, *pids], run_labels(f"once{os.getpid()}", 0, "once"))
         tables = json.loads(done.out) if done.code == 0 else {}
     return {name: "".join(tables.get(str(pid), ())) for name, pid in first.items()}
 
 
-def _is_here(pid: int, argv: tuple[str, ...]) -> bool:
+def _is_local_process(pid: int, argv: tuple[str, ...]) -> bool:
     """Return True if the Engine's pid refers to the same process on this machine."""
     return " ".join(argv).split() == _read(f"/proc/{pid}/cmdline").replace("\0", " ").split()
 
@@ -148,12 +148,12 @@ def _read(path: str) -> str:
         return ""
 
 
-def listening(table: str) -> tuple[int, ...]:
+def parse_listening_ports(table: str) -> tuple[int, ...]:
     """Return the ports of the listening sockets in the text of /proc/net/tcp, except those bound to loopback."""
     found = set()
     for line in table.splitlines():
         fields = line.split()
-        if len(fields) > 3 and fields[3] == LISTENS:
+        if len(fields) > 3 and fields[3] == TCP_LISTEN:
             address, _, port = fields[1].partition(":")
             if not address.endswith("7F"):
                 found.add(int(port, 16))

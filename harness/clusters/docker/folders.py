@@ -17,23 +17,23 @@ from docker.errors import APIError
 
 from splitbrain.harness.clusters.docker.engine import ROLE, Engine
 
-SHORT = timedelta(minutes=5)  # init containers run shorter than this; a stopped service has usually run longer
+MAX_INIT_DURATION = timedelta(minutes=5)  # init containers run shorter than this; a stopped service has usually run longer
 WORKING_DIR = "com.docker.compose.project.working_dir"
-NAMELESS = re.compile(r"[0-9a-f]{64}")  # an anonymous volume
-NO_DATA = re.compile(  # folders for other things than data
+ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")  # an anonymous volume
+NON_DATA_PATH = re.compile(  # folders for other things than data
     r"/((s?bin|lib\d*|boot|dev|proc|sys|run|var/run|etc)(/.*)?|usr|tmp|var|var/tmp|srv|opt|app|root|home(/[^/]+)?)?"
     r"|.*/(logs?|\.?cache|certs?|ssl|tls|pki|secrets?|keys?|conf|config|conf\.d|node_modules|site-packages|vendor|\.?venv|\.git|src|sources?"
     r"|code|workspaces?|repos?|backups?|plugins?|[^/]*tests?|test[-_]?data|fixtures?|seeds?|samples?|examples?|datasets?|migrations?"
     r"|docker-entrypoint-initdb\.d)(/.*)?"
 )
-DATA = re.compile(r".*/(([^/]+[-_.])?(data|db|datadir|dbdata|pgdata)\d*|var/lib/[^/]+|bitnami|storage|store|state|wal|raft|journal)(/.*)?")
-HOSTS = re.compile(  # system folders of a host, home folders, and folders that contain them
+DATA_PATH = re.compile(r".*/(([^/]+[-_.])?(data|db|datadir|dbdata|pgdata)\d*|var/lib/[^/]+|bitnami|storage|store|state|wal|raft|journal)(/.*)?")
+HOST_SYSTEM_PATH = re.compile(  # system folders of a host, home folders, and folders that contain them
     r"/((usr|s?bin|lib\d*|boot|dev|proc|sys|run|etc|var/run|var/log|var/spool)(/.*)?|var|var/lib|opt|srv|mnt|media|tmp|root"
     r"|(home|Users)(/[^/]+)?)?"
 )
 
 
-def whose(engine: Engine, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
+def describe_folders(engine: Engine, containers: Mapping[str, str]) -> dict[str, dict[str, Any]]:
     """Return node -> what the agent must know about its container before damaging a file. `containers` maps nodes to container names.
 
     {"folders": [{"path", "what": a description, "host": it is a folder of the host, "names": other containers that mount it,
@@ -93,12 +93,12 @@ class _Containers:
 
     def _is_whole_host(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount contains all volumes. Such a container manages the host; it does not share one folder."""
-        return any(_under(f"{self._docker_root}/volumes", host_path) for host_path in mount["at"])
+        return any(_is_under(f"{self._docker_root}/volumes", host_path) for host_path in mount["at"])
 
     def _shares(self, container_id: str, mount: Mapping[str, Any]) -> bool:
         """Return True if the container mounts this folder, a part of it or a parent, even read-only."""
         theirs = [host_path for each in self._mounts[container_id] if not self._is_whole_host(each) for host_path in each["at"]]
-        return any(_under(one, other) or _under(other, one) for one in mount["at"] for other in theirs)
+        return any(_is_under(one, other) or _is_under(other, one) for one in mount["at"] for other in theirs)
 
     def _is_init_container(self, container_id: str, node_id: str) -> bool:
         """Return True for an init container: it ran briefly and exited before the node's container started."""
@@ -112,32 +112,32 @@ class _Containers:
             datetime.fromisoformat(when)
             for when in (state["StartedAt"], state["FinishedAt"], self._inspected[node_id]["State"]["StartedAt"])
         )
-        return ended <= start and ended - began < SHORT
+        return ended <= start and ended - began < MAX_INIT_DURATION
 
     def _is_host_folder(self, mount: Mapping[str, Any]) -> bool:
         """Return True if the mount is a folder of the host, even if it is declared as a volume."""
-        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _under(mount["at"][0], self._docker_root))
+        return mount["Type"] == "bind" or (mount["at"][0].startswith("/") and not _is_under(mount["at"][0], self._docker_root))
 
     def _describe_mount(self, mount: Mapping[str, Any]) -> str:
         name = str(mount.get("Name") or "")
         if self._is_host_folder(mount):
             return f"the folder {mount['at'][0]} of its host"
-        return "an anonymous volume" if NAMELESS.fullmatch(name) else f"the volume {name}"
+        return "an anonymous volume" if ANONYMOUS_VOLUME.fullmatch(name) else f"the volume {name}"
 
     def _why_not_data(self, node_id: str, mount: Mapping[str, Any]) -> str:
         """Return why the mount is not a place for a service's data, as the end of a sentence, or "" if it may be one."""
         path, project = str(mount["Destination"]), str((self._inspected[node_id]["Config"].get("Labels") or {}).get(WORKING_DIR, ""))
-        if NO_DATA.fullmatch(path):
+        if NON_DATA_PATH.fullmatch(path):
             return "which is not a usual place for data"
         if not self._is_host_folder(mount):
             return ""
-        if any(HOSTS.fullmatch(host_path) or _under(host_path, self._docker_root) for host_path in mount["at"]) or self._is_whole_host(
+        if any(HOST_SYSTEM_PATH.fullmatch(host_path) or _is_under(host_path, self._docker_root) for host_path in mount["at"]) or self._is_whole_host(
             mount
         ):
             return "which is a system or home folder of the host"
-        if project and any(_under(project, host_path) for host_path in mount["at"]):
+        if project and any(_is_under(project, host_path) for host_path in mount["at"]):
             return "which holds the whole project"
-        return "" if DATA.fullmatch(path) or path in self._declared_volumes(node_id) else "and nothing says that it is there for data"
+        return "" if DATA_PATH.fullmatch(path) or path in self._declared_volumes(node_id) else "and nothing says that it is there for data"
 
     def _declared_volumes(self, container_id: str) -> Mapping[str, Any]:
         """Return the folders that the container's image declares as volumes."""
@@ -171,5 +171,5 @@ def _name(found: Mapping[str, Any]) -> str:
     return str(found["Name"]).lstrip("/")
 
 
-def _under(path: str, folder: str) -> bool:
+def _is_under(path: str, folder: str) -> bool:
     return path == folder or path.startswith(folder.rstrip("/") + "/")

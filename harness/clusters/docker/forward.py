@@ -24,12 +24,12 @@ from functools import partial
 CLONE_NEWNET = 0x40000000
 LISTENING = "0A"
 CHUNK = 1 << 16
-CONNECT_S = 10.0  # only reached if the port's backlog is full
+CONNECT_TIMEOUT_S = 10.0  # only reached if the port's backlog is full
 _libc = ctypes.CDLL(None, use_errno=True)
 _pids: dict[str, int] = {}
 
 
-def pid_of(container: str) -> int:
+def find_pid(container: str) -> int:
     """Return the pid of a process in the container. Raise OSError if it has none."""
     known = _pids.get(container)
     for pid in ([str(known)] if known else []) + [name for name in os.listdir("/proc") if name.isdigit()]:
@@ -40,7 +40,7 @@ def pid_of(container: str) -> int:
     raise ProcessLookupError(3, "the container does not run")
 
 
-def address_of(pid: int, port: int) -> str:
+def find_listen_address(pid: int, port: int) -> str:
     """Return the address on which the port listens in the process's network namespace."""
     for name, family, anywhere in (("tcp", socket.AF_INET, "127.0.0.1"), ("tcp6", socket.AF_INET6, "::1")):
         with contextlib.suppress(OSError), open(f"/proc/{pid}/net/{name}") as file:
@@ -72,8 +72,8 @@ def socket_inside(pid: int, family: int) -> socket.socket:
 
 async def connect(container: str, port: int) -> socket.socket:
     """Return a connection to a container's port, or raise OSError."""
-    pid = pid_of(container)
-    address = address_of(pid, port)
+    pid = find_pid(container)
+    address = find_listen_address(pid, port)
     inner = socket_inside(pid, socket.AF_INET6 if ":" in address else socket.AF_INET)
     try:
         await asyncio.get_running_loop().sock_connect(inner, (address, port))
@@ -86,7 +86,7 @@ async def connect(container: str, port: int) -> socket.socket:
 async def accepts(container: str, port: int) -> bool:
     """Return True if a container's port accepts a connection."""
     try:
-        (await asyncio.wait_for(connect(container, port), CONNECT_S)).close()
+        (await asyncio.wait_for(connect(container, port), CONNECT_TIMEOUT_S)).close()
     except OSError:
         return False
     return True

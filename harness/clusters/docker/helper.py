@@ -20,16 +20,16 @@ import requests
 from docker.errors import APIError, NotFound
 from docker.utils import version_gte
 
-from splitbrain.harness.busy import Deadline, stretch
-from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine, owner_lives
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 
 CAPABILITIES = ("NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE", "KILL", "SYS_ADMIN", "SYS_NICE", "SETUID", "SETGID")
 CGROUPS = "/sys/fs/cgroup:/host/cgroup:rw"  # by default a container sees only its own groups, read-only
 UNCONFINED = "apparmor=unconfined"  # Docker's profile forbids mounts, and signalling or reading processes outside it
-HEADER = 8  # length of a frame's header in an attached stream
+FRAME_HEADER_SIZE = 8  # length of a frame's header in an attached stream
 STDERR = 2
-END_LIMIT_S, RETRY_S = 30.0, 0.1
+EXIT_TIMEOUT_S, RETRY_S = 30.0, 0.1
 CHUNK = 1 << 16
 CONFLICT, TIMED_OUT = 409, 124
 EXIT_MARK = "splitbrain-exit-code="
@@ -37,7 +37,7 @@ HELPER_ROLES = ("once", "helper", "forwarder", "holds")
 CPU_SHARES = 8192  # eight times a container's default, so that busy nodes do not starve the agent
 
 
-class Done(NamedTuple):
+class HelperResult(NamedTuple):
     """The result of a helper command."""
 
     code: int
@@ -45,7 +45,7 @@ class Done(NamedTuple):
     err: str
 
 
-def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Mapping[str, str], **extra: Any) -> str:
+def create_helper(engine: Engine, name: str, command: Sequence[str] | None, labels: Mapping[str, str], **extra: Any) -> str:
     """Create, but do not start, a helper container that removes itself when it exits. Return its id."""
     api = engine.api
     namespaces = dict.fromkeys(("network_mode", "pid_mode", "ipc_mode"), "host")  # ipc: for the undo record shared by all runs
@@ -64,12 +64,12 @@ def create(engine: Engine, name: str, command: Sequence[str] | None, labels: Map
         created = api.create_container(image, argv, name=name, labels=dict(labels), stdin_open=True, host_config=host, **extra)
     except (requests.Timeout, KeyboardInterrupt):  # the Engine may have created it all the same
         with contextlib.suppress(requests.RequestException):
-            remove(engine, name)
+            remove_container(engine, name)
         raise
     return str(created["Id"])
 
 
-def attach(engine: Engine, container: str) -> socket.socket:
+def attach_stdio(engine: Engine, container: str) -> socket.socket:
     """Return the container's stdin, stdout and stderr as one socket. Attach before starting it to get all output."""
     stream = engine.api.attach_socket(container, params={"stdin": 1, "stdout": 1, "stderr": 1, "stream": 1})
     raw: socket.socket = getattr(stream, "_sock", stream)
@@ -78,7 +78,7 @@ def attach(engine: Engine, container: str) -> socket.socket:
     return raw
 
 
-class Frames:
+class FrameParser:
     """A parser for Docker's multiplexed attach stream. A terminal's stream has no frames."""
 
     def __init__(self, terminal: bool = False) -> None:
@@ -90,12 +90,12 @@ class Frames:
             return [(1, data)]
         self._rest += data
         found = []
-        while len(self._rest) >= HEADER:
-            size = int.from_bytes(self._rest[4:HEADER], "big")
-            if len(self._rest) < HEADER + size:
+        while len(self._rest) >= FRAME_HEADER_SIZE:
+            size = int.from_bytes(self._rest[4:FRAME_HEADER_SIZE], "big")
+            if len(self._rest) < FRAME_HEADER_SIZE + size:
                 break
-            found.append((self._rest[0], self._rest[HEADER : HEADER + size]))
-            self._rest = self._rest[HEADER + size :]
+            found.append((self._rest[0], self._rest[FRAME_HEADER_SIZE : FRAME_HEADER_SIZE + size]))
+            self._rest = self._rest[FRAME_HEADER_SIZE + size :]
         return found
 
 
@@ -116,39 +116,39 @@ def agent_argv(run_id: str, labels: Mapping[str, str], keep_running: Sequence[st
 
 def run_once(
     engine: Engine, command: Sequence[str], labels: Mapping[str, str], host: Mapping[str, Any] | None = None, **extra: Any
-) -> Done:
+) -> HelperResult:
     """Run a command in a helper container (`host`: additional settings) and wait for its end. Raises Docker's exceptions.
 
     The container limits its own time and removes itself, so it does not stay even if this process is killed. Its exit code is gone with it,
     so a shell prints that as the last line.
     """
-    limit_s = stretch(END_LIMIT_S)
+    limit_s = scale_limit(EXIT_TIMEOUT_S)
     wrapped = ["sh", "-c", f'timeout -k 5 {limit_s:g} "$@"; printf "{EXIT_MARK}%s" $? >&2', "sh", *command]
-    container = create(engine, f"sb-once-{secrets.token_hex(4)}", wrapped, labels, host=host or {}, **extra)
+    container = create_helper(engine, f"sb-once-{secrets.token_hex(4)}", wrapped, labels, host=host or {}, **extra)
     output = {1: b"", STDERR: b""}
     try:
-        with contextlib.closing(attach(engine, container)) as stream, contextlib.suppress(TimeoutError):
+        with contextlib.closing(attach_stdio(engine, container)) as stream, contextlib.suppress(TimeoutError):
             engine.api.start(container)
             stream.settimeout(2 * limit_s)
-            frames = Frames()
+            frames = FrameParser()
             while data := stream.recv(CHUNK):
                 for kind, part in frames.feed(data):
                     output[kind] = output.get(kind, b"") + part
     finally:
-        remove(engine, container)
+        remove_container(engine, container)
     out, err = (output[kind].decode(errors="replace") for kind in (1, STDERR))
     message, marked, code = err.rpartition(EXIT_MARK)
     if not marked or not code.isdecimal() or int(code) == TIMED_OUT:
-        return Done(TIMED_OUT, "", f"it did not end within {limit_s:g} s")
-    return Done(int(code), out, message)
+        return HelperResult(TIMED_OUT, "", f"it did not end within {limit_s:g} s")
+    return HelperResult(int(code), out, message)
 
 
-def remove(engine: Engine, container: str, volumes: bool = True) -> bool:
+def remove_container(engine: Engine, container: str, volumes: bool = True) -> bool:
     """Remove a container, running or not, and wait until it is gone. Return False if there was none. Docker's exceptions propagate.
 
     A busy Engine may time out, or report a conflict because the container is exiting, so the request is retried.
     """
-    deadline, existed = Deadline(END_LIMIT_S), False
+    deadline, existed = Deadline(EXIT_TIMEOUT_S), False
     while True:
         try:
             engine.api.remove_container(container, force=True, v=volumes)
@@ -165,6 +165,6 @@ def remove(engine: Engine, container: str, volumes: bool = True) -> bool:
 def remove_abandoned(engine: Engine) -> None:
     """Remove helper containers that do not run and whose owner is dead: one that was created but never started cannot remove itself."""
     for each in engine.api.containers(all=True, filters={"label": [f"{LABEL}=1"], "status": ["created", "exited", "dead"]}):
-        if each["Labels"].get(ROLE) in HELPER_ROLES and not owner_lives(each["Labels"]):
+        if each["Labels"].get(ROLE) in HELPER_ROLES and not is_owner_alive(each["Labels"]):
             with contextlib.suppress(APIError):  # `splitbrain heal` reports it
-                remove(engine, each["Id"])
+                remove_container(engine, each["Id"])

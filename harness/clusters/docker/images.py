@@ -24,26 +24,26 @@ import requests
 from docker.errors import APIError, DockerException
 from docker.utils import parse_repository_tag
 
-from splitbrain.harness.cluster import Say
-from splitbrain.harness.clusters.docker.engine import Engine, explanation, own_labels
+from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.clusters.docker.engine import Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.recipes import cache_root, python_packages, recipe_hash, wheel_programs
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.target import Recipe, Target
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.target import Recipe, Target
 
 BASE = "debian:bookworm-slim"
-HUB = re.compile(r"^((index\.)?docker\.io/)?(library/)?")  # optional prefixes of an official image's name
+DOCKER_HUB_PREFIX = re.compile(r"^((index\.)?docker\.io/)?(library/)?")  # optional prefixes of an official image's name
 DEBIAN = re.compile(r"debian:([a-z]+)-slim")  # images that can be built from the packages of this suite
 HOME, DATA = "/splitbrain", "/var/lib/splitbrain"
 FILES, PROGRAMS, PACKAGES, CONF, AGENT, FORWARD = (f"{HOME}/{name}" for name in ("files", "bin", "packages", "conf", "agent", "forward.py"))
 PATH = f"{PROGRAMS}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 HELPER_PACKAGES = ("python3", "nftables", "iproute2", "e2fsprogs")
 BUILD_LIMIT_S = 600.0
-LAST_LINES = 12
+ERROR_CONTEXT_LINES = 12
 UNFINISHED = "-unfinished"
 PROXIES = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 
 
-def parts(image: str) -> tuple[str, str]:
+def split_image_name(image: str) -> tuple[str, str]:
     """Split an image name into repository and tag or digest. The default tag is "latest", and a digest wins over a tag."""
     repository, version = parse_repository_tag(image)
     return (parse_repository_tag(repository)[0] if "@" in image else repository), version or "latest"
@@ -61,7 +61,7 @@ def helper_tag() -> str:
     return f"splitbrain/helper:{_digest(_helper_dockerfile(), *contents)}"
 
 
-def make_ready(engine: Engine, target: Target | None, offline: bool, say: Say) -> None:
+def ensure_images(engine: Engine, target: Target | None, offline: bool, say: Say) -> None:
     """Build the helper's image and, for a target with a recipe, the nodes' image, if missing."""
     recipe = target.recipe() if target is not None else None
     name = target.name if target is not None else "TARGET"
@@ -75,7 +75,7 @@ def make_ready(engine: Engine, target: Target | None, offline: bool, say: Say) -
         problem = f"missing, and --offline forbids building it: {', '.join(tag for tag, _ in missing)}"
         raise SetupError(problem, "nothing was started", f"splitbrain prepare {name} --cluster docker, once, with a network")
     for tag, base in missing:
-        _need_base(engine, base, say)
+        _ensure_base(engine, base, say)
         say(f"building the image {tag} (once)")
         if tag == helper_tag():
             _build(engine, tag, _helper_dockerfile(), _helper_files())
@@ -98,7 +98,7 @@ def _packages(engine: Engine, tag: str, recipe: Recipe, offline: bool, say: Say)
     _build(engine, tag, _recipe_dockerfile(Recipe(recipe.apt, python=recipe.python, base=recipe.base)), {})
     with engine.translate_errors("asking the image for its version of Python"):
         command = ["python3", "-c", "import sys; print('%d.%d' % sys.version_info[:2])"]
-        container = engine.api.create_container(tag, command, labels=own_labels(f"once{os.getpid()}", 0, "once"))
+        container = engine.api.create_container(tag, command, labels=run_labels(f"once{os.getpid()}", 0, "once"))
         try:
             engine.api.start(container)
             engine.api.wait(container)
@@ -179,7 +179,7 @@ def _build(engine: Engine, tag: str, dockerfile: str, files: Mapping[str, Path])
             for line in engine.api.build(**arguments, buildargs=_proxies(), timeout=int(BUILD_LIMIT_S)):
                 output += [part for part in str(line.get("stream", "")).splitlines() if part.strip()]
                 if "error" in line:
-                    last = "\n  ".join([*output[-LAST_LINES:], str(line["error"])])
+                    last = "\n  ".join([*output[-ERROR_CONTEXT_LINES:], str(line["error"])])
                     raise SetupError(
                         f"the image {tag} could not be built; the last lines of the build:\n  {last}\n",
                         "nothing was started",
@@ -198,7 +198,7 @@ def _add(tar: tarfile.TarFile, name: str, content: bytes, mode: int) -> None:
     tar.addfile(entry, io.BytesIO(content))
 
 
-def _need_base(engine: Engine, base: str, say: Say) -> None:
+def _ensure_base(engine: Engine, base: str, say: Say) -> None:
     """Make sure that the base image exists: pull it if it is missing, or else build a Debian base from packages."""
     if base == "scratch":
         problem = "a recipe's image cannot be based on scratch, which has no shell"
@@ -210,7 +210,7 @@ def _need_base(engine: Engine, base: str, say: Say) -> None:
     pull_error = _pull(engine, base)
     if not pull_error:
         return
-    debian = DEBIAN.fullmatch(HUB.sub("", base))
+    debian = DEBIAN.fullmatch(DOCKER_HUB_PREFIX.sub("", base))
     if debian is None:
         raise SetupError(f"the image {base} is missing and cannot be pulled: {pull_error}", "nothing was started", f"docker pull {base}")
     if shutil.which("mmdebstrap") is None:
@@ -225,27 +225,27 @@ def _need_base(engine: Engine, base: str, say: Say) -> None:
 
 def _pull(engine: Engine, image: str) -> str:
     """Pull an image. Return the error message, or "" on success."""
-    repository, tag = parts(image)
+    repository, tag = split_image_name(image)
     try:
         for line in engine.api.pull(repository, tag=tag, stream=True, decode=True):
             if "error" in line:
                 return " ".join(str(line["error"]).split())[:200]
     except APIError as error:
-        return explanation(error)[:200]
+        return format_api_error(error)[:200]
     except (DockerException, requests.RequestException) as error:
         return " ".join(str(error).split())[:200]
     return ""
 
 
 def _bootstrap(engine: Engine, image: str, suite: str) -> None:
-    repository, tag = parts(image)
+    repository, tag = split_image_name(image)
     cache_root().mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=cache_root()) as scratch:
         tar = Path(scratch) / "base.tar"
         command = ["mmdebstrap", "--variant=minbase", "--include=ca-certificates,iproute2", "--format=tar", suite, str(tar)]
         done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False, stdin=subprocess.DEVNULL)
         if done.returncode:
-            last = "\n  ".join(done.stderr.strip().splitlines()[-LAST_LINES:])
+            last = "\n  ".join(done.stderr.strip().splitlines()[-ERROR_CONTEXT_LINES:])
             raise SetupError(
                 f"mmdebstrap could not build {image}; its last lines:\n  {last}\n",
                 "nothing was started",
@@ -259,7 +259,7 @@ def _bootstrap(engine: Engine, image: str, suite: str) -> None:
             )
 
 
-def program(recipe: Recipe | None, name: str) -> str:
+def program_path(recipe: Recipe | None, name: str) -> str:
     """Return a program's path in the image if it comes from a wheel; otherwise its bare name, since it is on PATH."""
     wheels = recipe.wheels if recipe is not None else ()
     return f"{PROGRAMS}/{name}" if any(name in wheel.binaries for wheel in wheels) else name

@@ -14,45 +14,45 @@ from typing import Any
 
 from docker.errors import NotFound
 
-from splitbrain.harness.cluster import Attach
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
-from splitbrain.harness.clusters.docker.project import project
-from splitbrain.harness.clusters.docker.written import WROTE, prefix, remove
-from splitbrain.harness.clusters.recognised import adopt, find_listening, instances_of
-from splitbrain.harness.errors import SetupError, SplitbrainError
-from splitbrain.harness.target_loading import target_class, target_options
-from splitbrain.harness.words import counted
+from splitbrain.harness.clusters.docker.project import open_project
+from splitbrain.harness.clusters.docker.run_data import WROTE_LABEL, data_prefix, remove_run_data
+from splitbrain.harness.clusters.detection import adopt_instance_options, find_listening, detect_instances
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.util.formatting import format_count
 
 
-def remove_later(engine: Engine, run_id: str, containers: Sequence[str]) -> tuple[list[str], list[str]]:
+def remove_leftover_data(engine: Engine, run_id: str, containers: Sequence[str]) -> tuple[list[str], list[str]]:
     """Remove a killed run's data as its record describes. Return messages about what was removed and what is left."""
-    records = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", WROTE]})["Volumes"] or ()
-    recorded = [json.loads(volume["Labels"][WROTE]) for volume in records]
-    existing = [name for name in containers if _is_there(engine, name)] if recorded else []
+    records = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", WROTE_LABEL]})["Volumes"] or ()
+    recorded = [json.loads(volume["Labels"][WROTE_LABEL]) for volume in records]
+    existing = [name for name in containers if _exists(engine, name)] if recorded else []
     if not existing:
         return [], []
     with ThreadPoolExecutor(1) as pool:  # `heal` may be called from an event loop
-        removed, left = pool.submit(lambda: asyncio.run(_remove_later(run_id, recorded[0], existing))).result()
-    message = f"removed {counted(removed, 'thing')} that run {run_id} had written into {', '.join(existing)}"
+        removed, left = pool.submit(lambda: asyncio.run(_remove_with_target(run_id, recorded[0], existing))).result()
+    message = f"removed {format_count(removed, 'thing')} that run {run_id} had written into {', '.join(existing)}"
     forget = f"to forget it instead: docker volume rm {' '.join(volume['Name'] for volume in records)}"
     return [message] if removed else [], [f"{left}; {forget}"] if left else []
 
 
-def _is_there(engine: Engine, name: str) -> bool:
+def _exists(engine: Engine, name: str) -> bool:
     with contextlib.suppress(NotFound):  # removed by its owner, with its content
         return bool(engine.api.inspect_container(name))
     return False
 
 
-async def _remove_later(run_id: str, recorded: Mapping[str, Any], containers: Sequence[str]) -> tuple[int, str]:
+async def _remove_with_target(run_id: str, recorded: Mapping[str, Any], containers: Sequence[str]) -> tuple[int, str]:
     try:
-        cls = target_class(recorded["target"])
-        target = cls(target_options(cls, recorded.get("options", {})))
-        async with project(Attach(containers=tuple(containers))) as opened:
-            instances = instances_of(target, opened.seen) or find_listening(cls, opened.seen)
+        cls = load_target_class(recorded["target"])
+        target = cls(read_target_options(cls, recorded.get("options", {})))
+        async with open_project(Attach(containers=tuple(containers))) as opened:
+            instances = detect_instances(target, opened.seen) or find_listening(cls, opened.seen)
             if not instances:
                 raise SetupError(f"nothing of {cls.name} runs in {', '.join(containers)}")
-            adopt(target, instances)
-            return await remove(target, await opened.site(instances, cls.ports, target.opt), run_id)
+            adopt_instance_options(target, instances)
+            return await remove_run_data(target, await opened.site(instances, cls.ports, target.opt), run_id)
     except SplitbrainError as error:  # a container is gone, or a file
-        return 0, f"what it wrote ({prefix(run_id)}…) was not removed: {error.seen}"
+        return 0, f"what it wrote ({data_prefix(run_id)}…) was not removed: {error.seen}"

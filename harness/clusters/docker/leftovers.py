@@ -17,23 +17,23 @@ from typing import Any
 
 from docker.errors import NotFound
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.cluster import Diagnosis, Say
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 from splitbrain.harness.clusters.docker import record as docker_record
-from splitbrain.harness.clusters.docker.damage import told
-from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, own_labels, owner_lives
+from splitbrain.harness.clusters.docker.damage import describe_damage
+from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, run_labels, is_owner_alive
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, BASE, helper_tag
-from splitbrain.harness.clusters.docker.leftover_data import remove_later
-from splitbrain.harness.clusters.docker.look import Inspector
-from splitbrain.harness.clusters.docker.made import remove_run
-from splitbrain.harness.clusters.docker.volumes import any_helper
-from splitbrain.harness.errors import SetupError, SplitbrainError
-from splitbrain.harness.words import counted
+from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
+from splitbrain.harness.clusters.docker.inspector import Inspector
+from splitbrain.harness.clusters.docker.created import remove_run
+from splitbrain.harness.clusters.docker.volumes import find_helper_image
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.util.formatting import format_count
 
-HEALING = ("helper", "once", "holds")  # roles of the containers in which a dead run heals itself
-HEALING_LIMIT_S, QUIET_S, ROUNDS = 20.0, 1.0, 3
-TABLES = "import json, subprocess; print(subprocess.run(['nft', '-j', 'list', 'tables'], capture_output=True, text=True).stdout)"
+HEALING_ROLES = ("helper", "once", "holds")  # roles of the containers in which a dead run heals itself
+HEALING_LIMIT_S, QUIET_S, MAX_HEAL_ROUNDS = 20.0, 1.0, 3
+LIST_TABLES_SCRIPT = "import json, subprocess; print(subprocess.run(['nft', '-j', 'list', 'tables'], capture_output=True, text=True).stdout)"
 
 
 def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
@@ -60,12 +60,12 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
     """
     removed, failed, messages = 0, 0, list[str]()
     with contextlib.closing(Engine()) as engine, engine.translate_errors("looking for leftovers"):
-        for _ in range(ROUNDS):
+        for _ in range(MAX_HEAL_ROUNDS):
             _wait_for_healing(engine, run_id)
             messages.clear()
             gone, failed = heal(False, messages.append, only=run_id)
             removed += gone
-            if run_id not in _runs(engine):
+            if run_id not in _objects_by_run(engine):
                 break
         else:
             messages.append(f"docker, run {run_id}: not everything could be removed.\nWay out: splitbrain heal")
@@ -77,17 +77,17 @@ def heal_crashed(run_id: str, say: Say) -> tuple[int, int]:
 def _wait_for_healing(engine: Engine, run_id: str) -> None:
     """Wait, up to a limit, until none of the run's healing containers has been running for a moment."""
     busy_at = time.monotonic()
-    limit = busy_at + stretch(HEALING_LIMIT_S)
-    while time.monotonic() < min(limit, busy_at + stretch(QUIET_S)):
-        if any(each["Labels"].get(ROLE) in HEALING for each in engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})):
+    limit = busy_at + scale_limit(HEALING_LIMIT_S)
+    while time.monotonic() < min(limit, busy_at + scale_limit(QUIET_S)):
+        if any(each["Labels"].get(ROLE) in HEALING_ROLES for each in engine.api.containers(filters={"label": [f"{RUN}={run_id}"]})):
             busy_at = time.monotonic()
         time.sleep(0.1)
 
 
 def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
-    tables = _tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
-    runs = _runs(engine)
-    living = set() if everyone else {run for run, objects in runs.items() if any(owner_lives(labels) for labels in objects)}
+    tables = _runs_with_tables(engine)  # first: a starting run creates its network before its table, so it cannot look dead
+    runs = _objects_by_run(engine)
+    living = set() if everyone else {run for run, objects in runs.items() if any(is_owner_alive(labels) for labels in objects)}
     in_use = _attached(runs, living)
     # A kept cluster also counts as alive while a live run is attached to it.
     living |= {run for run in runs if any(name.startswith(f"sb-{run}-") for name in in_use)}
@@ -98,15 +98,15 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
         gone, left = remove_run(engine, run)  # first the helper, which heals if it is still alive
-        if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD for labels in runs.get(run, ())):
+        if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
             gone, left = gone + len(undone), left + not_undone
             for message in notes:
                 say(f"docker: {message}")
         if gone or started:
-            counts = [counted(started, "container") + " started"] * bool(started) + [counted(gone, "thing") + " removed"] * bool(gone)
+            counts = [format_count(started, "container") + " started"] * bool(started) + [format_count(gone, "thing") + " removed"] * bool(gone)
             say(f"docker, run {run}: {', '.join(counts)}")
-        if damaged := told(runs.get(run, ())):
+        if damaged := describe_damage(runs.get(run, ())):
             say(f"docker, run {run}: healed, but {damaged}")
         for message in left:
             say(f"docker, run {run}: {message}")
@@ -119,13 +119,13 @@ def _attached(runs: Mapping[str, Sequence[Mapping[str, str]]], chosen: set[str])
     return {name for run in chosen for labels in runs.get(run, ()) for name in labels.get(ATTACHED, "").split(",") if name}
 
 
-def held_by_others(engine: Engine, run: str) -> set[str]:
+def attached_by_other_runs(engine: Engine, run: str) -> set[str]:
     """Return the names of the containers that other live runs are attached to."""
-    runs = _runs(engine)
-    return _attached(runs, {other for other, objects in runs.items() if other != run and any(owner_lives(labels) for labels in objects)})
+    runs = _objects_by_run(engine)
+    return _attached(runs, {other for other, objects in runs.items() if other != run and any(is_owner_alive(labels) for labels in objects)})
 
 
-def _runs(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
+def _objects_by_run(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     """Return run id -> the labels of each object that the run created."""
     api, wanted = engine.api, {"label": [f"{LABEL}=1"]}
     objects: list[Mapping[str, str]] = [each["Labels"] for each in api.containers(all=True, filters=wanted)]
@@ -138,11 +138,11 @@ def _runs(engine: Engine) -> dict[str, list[Mapping[str, str]]]:
     return found
 
 
-def _tables(engine: Engine) -> set[str]:
+def _runs_with_tables(engine: Engine) -> set[str]:
     """Return the runs that have an nftables table on the Engine's host. Without a helper image no agent has run here, so there are none."""
-    if not (image := any_helper(engine)):
+    if not (image := find_helper_image(engine)):
         return set()
-    done = run_once(engine, ["python3", "-c", TABLES], own_labels(f"once{os.getpid()}", 0, "once"), image=image)
+    done = run_once(engine, ["python3", "-c", LIST_TABLES_SCRIPT], run_labels(f"once{os.getpid()}", 0, "once"), image=image)
     try:
         listed: list[dict[str, Any]] = json.loads(done.out)["nftables"]
     except ValueError:
@@ -157,25 +157,25 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
 
     Return the number of containers started, and messages about what was undone, what is left, and anything else of note.
     """
-    image = any_helper(engine)
-    restored = docker_record.bring_back(engine, run, attached, image)
+    image = find_helper_image(engine)
+    restored = docker_record.restore_containers(engine, run, attached, image)
     inspector, pids, done, left = Inspector(engine), [], list[str](), restored.failed
     for name in attached:
         with contextlib.suppress(NotFound):  # removed by its owner since
             pids += inspector.pids(inspector.inspect(name))
     if image:
         command = ["python3", "-I", AGENT, "heal", run, *map(str, pids)]
-        result = run_once(engine, command, own_labels(f"once{os.getpid()}", 0, "once"), image=image)
+        result = run_once(engine, command, run_labels(f"once{os.getpid()}", 0, "once"), image=image)
         try:
             answer = json.loads(result.out)
             done, left = done + answer["removed"], left + answer["left"]
         except ValueError:
             left.append(f"the agent could not check for its faults: {result.err.strip()[-200:]}")
-    removed, remaining = remove_later(engine, run, attached)
+    removed, remaining = remove_leftover_data(engine, run, attached)
     done, left, notes = done + removed, left + remaining, [*restored.notes, *removed]
     if not left:
         # The record goes last, and only if nothing is left, so that the next heal can try again.
-        done += ["its record"] * docker_record.forget(engine, run)
+        done += ["its record"] * docker_record.remove_record(engine, run)
     return len(restored.started), done, left, notes
 
 

@@ -14,32 +14,32 @@ from pathlib import Path
 
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.cluster import Completed
-from splitbrain.harness.clusters.docker.engine import Engine, explanation
-from splitbrain.harness.clusters.docker.homes import Home, RestartsInPlace, moved
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
+from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, AddressRestorer, describe_address_change
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.inside import run_inside
-from splitbrain.harness.clusters.docker.look import Inspector, Seen
-from splitbrain.harness.clusters.docker.made import Made, archive, unpack
-from splitbrain.harness.clusters.docker.watch import Exits, ServiceLog
-from splitbrain.harness.errors import LostError, SetupError
-from splitbrain.harness.target import Node, Service
+from splitbrain.harness.clusters.docker.exec_command import exec_in_container
+from splitbrain.harness.clusters.docker.inspector import Inspector, ContainerSnapshot
+from splitbrain.harness.clusters.docker.created import CreatedContainers, make_tar, read_first_file
+from splitbrain.harness.clusters.docker.watch import EventWatcher, ServiceLog
+from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.target import Node, Service
 
-GONE_S, LAST_WORDS_S, LOOK_EVERY_S, NOTICED_S = 12, 1.0, 0.02, 2.0
+KILL_TIMEOUT_S, LAST_OUTPUT_TIMEOUT_S, POLL_INTERVAL_S, STATE_UPDATE_TIMEOUT_S = 12, 1.0, 0.02, 2.0
 REMOVED = "its container was removed from outside the run"
 STOPPED = "its container was stopped with `docker stop`, so it stays down"
 UnexpectedExit = Callable[[str, int, str], None]  # node, exit code, last output; called in the events thread
 
 
-class Nodes:
+class NodeContainers:
     """The containers of a run's nodes. `made` is None if the run attached to them; `service` supplies the files of created ones."""
 
     def __init__(
         self,
         engine: Engine,
         nodes: Sequence[Node],
-        made: Made | None,
+        made: CreatedContainers | None,
         service: Callable[[Node], Service],
         logs: Path,
         on_exit: UnexpectedExit,
@@ -54,10 +54,10 @@ class Nodes:
         self._by_name = {node.name: node for node in nodes}
         self._logs = {node.name: ServiceLog(engine, logs / node.name / "service.log", secrets) for node in nodes}
         names = {self.container(node): node.name for node in nodes}
-        self._exits = Exits(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
+        self._exits = EventWatcher(engine, names, self._handle_start, self._handle_exit, self._handle_stop, on_signal)
         self._closing = False
         self._stopped_externally: set[str] = set()  # nodes that were stopped from outside
-        self.snapshots: dict[str, Seen] = {}  # last seen state; start events update the addresses
+        self.snapshots: dict[str, ContainerSnapshot] = {}  # last seen state; start events update the addresses
 
     def watch(self) -> None:
         """Start watching for starts and exits."""
@@ -67,7 +67,7 @@ class Nodes:
         """Return the name of the node's container."""
         return self._created.container(node) if self._created is not None else node.label
 
-    def inspect(self, node: Node) -> Seen:
+    def inspect(self, node: Node) -> ContainerSnapshot:
         """Return the container's current state. A removed container counts as down, since it may be recreated under the same name."""
         with self._engine.translate_errors(f"looking at {node.name}"):
             try:
@@ -81,16 +81,16 @@ class Nodes:
             snapshot = self.snapshots[node.name] = snapshot._replace(came_from=known or snapshot.homes)
         return snapshot
 
-    def inspect_with_pids(self, node: Node) -> tuple[Seen, list[int]]:
+    def inspect_with_pids(self, node: Node) -> tuple[ContainerSnapshot, list[int]]:
         """Return the container's current state and pids. Retry while the Engine still shows an exited one as running (about 0.1 s)."""
-        deadline = time.monotonic() + stretch(NOTICED_S)
+        deadline = time.monotonic() + scale_limit(STATE_UPDATE_TIMEOUT_S)
         while True:
             snapshot = self.inspect(node)
             with self._engine.translate_errors(f"looking at {node.name}'s processes"):
                 pids = self._inspector.pids(snapshot)
             if pids or not snapshot.running or time.monotonic() > deadline:
                 return snapshot, pids
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
 
     def follow_output(self, node: Node) -> None:
         """Record the output of a running container from now on."""
@@ -114,22 +114,22 @@ class Nodes:
                 else:
                     if self._created is not None:
                         self._created.write_conf(node, self._service(node))
-                    self._logs[node.name].wait_for_end(stretch(LAST_WORDS_S))
+                    self._logs[node.name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
                     self._logs[node.name].follow(snapshot.container, snapshot.terminal)
                     self._engine.api.start(snapshot.container)
             except APIError as error:
                 hint = f"docker logs {self.container(node)}" + ("; the target's service() has the command" if self._created else "")
-                raise SetupError(f"{node.name} does not start: {explanation(error)}", "", hint) from error
+                raise SetupError(f"{node.name} does not start: {format_api_error(error)}", "", hint) from error
         self.inspect(node)
 
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
         """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
-        wanted: dict[str, Sequence[Home]] = dict.fromkeys(by_name, ())  # created ones have fixed addresses, and running ones keep theirs
+        wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(by_name, ())  # created ones have fixed addresses, and running ones keep theirs
         if self._created is None:
             wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
         with self._engine.translate_errors("starting containers"):
-            return RestartsInPlace(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
+            return AddressRestorer(self._engine, labels, helper_tag()).start(wanted, lambda name: self.start(by_name[name]))
 
     def restore(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> tuple[list[str], dict[str, str]]:
         """Start the nodes that are down, unless their owner removed or stopped them.
@@ -145,7 +145,7 @@ class Nodes:
         left = [f"{labelled[name]} was not started again: {getattr(error, 'snapshots', error)}" for name, error in failed.items()]
         return left, {node.name: change for node in restartable if (change := self.describe_new_address(node))}
 
-    def explain_shared_links(self, seen: Seen) -> str:
+    def explain_shared_links(self, seen: ContainerSnapshot) -> str:
         """Return why a container has no network links of its own, or "" if it has."""
         if seen.on_host:
             return "it uses the network of its host, whose links must not be broken"
@@ -161,7 +161,7 @@ class Nodes:
     def describe_new_address(self, node: Node) -> str:
         """Describe a container's new address, or return "" if it is unchanged."""
         snapshot = self.snapshots.get(node.name)
-        change = moved(snapshot.came_from, snapshot.homes) if snapshot is not None and snapshot.running else ""
+        change = describe_address_change(snapshot.came_from, snapshot.homes) if snapshot is not None and snapshot.running else ""
         return f"{self.container(node)} has {change}" if change else ""
 
     def kill(self, node: Node) -> None:
@@ -181,7 +181,7 @@ class Nodes:
                     raise
             with contextlib.suppress(NotFound):
                 if self.inspect(node).running:
-                    self._engine.api.wait(snapshot.container, timeout=stretch(GONE_S), condition="not-running")
+                    self._engine.api.wait(snapshot.container, timeout=scale_limit(KILL_TIMEOUT_S), condition="not-running")
 
     def stop(self, node: Node, limit_s: float) -> bool:
         """Send the stop signal, then SIGKILL after `limit_s`. Return True if it exited in time. The exit is marked as expected."""
@@ -204,9 +204,9 @@ class Nodes:
                 if time.monotonic() > deadline:
                     with contextlib.suppress(NotFound, APIError):
                         api.kill(snapshot.container, "SIGKILL")
-                        api.wait(snapshot.container, timeout=stretch(GONE_S), condition="not-running")
+                        api.wait(snapshot.container, timeout=scale_limit(KILL_TIMEOUT_S), condition="not-running")
                     return False
-                time.sleep(LOOK_EVERY_S)
+                time.sleep(POLL_INTERVAL_S)
             with contextlib.suppress(NotFound, APIError):
                 api.stop(snapshot.container, timeout=0)  # a restart policy may have restarted it; this keeps it down
         return True
@@ -215,14 +215,14 @@ class Nodes:
         """Run a command in the container."""
         with self._engine.translate_errors(f"running {argv[0]} in {node.name}"):
             try:
-                return run_inside(self._engine, self.container(node), argv, env, timeout_s, stop)
+                return exec_in_container(self._engine, self.container(node), argv, env, timeout_s, stop)
             except APIError as error:  # it is down
-                return Completed(125, "", explanation(error))
+                return Completed(125, "", format_api_error(error))
 
     def put(self, node: Node, path: str, content: bytes) -> None:
         """Write a file."""
         with self._engine.translate_errors(f"writing {path} on {node.name}"):
-            self._engine.api.put_archive(self.container(node), "/", archive({path: content}))
+            self._engine.api.put_archive(self.container(node), "/", make_tar({path: content}))
 
     def get(self, node: Node, path: str) -> bytes:
         """Read a file. Raise FileNotFoundError if it does not exist."""
@@ -230,8 +230,8 @@ class Nodes:
             try:
                 stream, _ = self._engine.api.get_archive(self.container(node), path)
             except NotFound as error:
-                raise FileNotFoundError(2, explanation(error), path) from error
-            return unpack(b"".join(stream))
+                raise FileNotFoundError(2, format_api_error(error), path) from error
+            return read_first_file(b"".join(stream))
 
     def ignore_events(self) -> None:
         """Ignore all starts and exits from now on."""
@@ -257,5 +257,5 @@ class Nodes:
 
     def _handle_exit(self, name: str, code: int, expected: bool) -> None:
         if not expected and not self._closing:
-            self._logs[name].wait_for_end(stretch(LAST_WORDS_S))
+            self._logs[name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
             self._on_exit(name, code, " | ".join(self._logs[name].last)[-400:])

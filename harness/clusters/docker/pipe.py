@@ -20,16 +20,16 @@ import threading
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.busy import stretch
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, explanation, own_labels, owner_lives
-from splitbrain.harness.clusters.docker.helper import Frames, attach, create, remove, run_once
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker.engine import RUN, Engine, format_api_error, run_labels, is_owner_alive
+from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
 from splitbrain.harness.clusters.docker.images import AGENT
-from splitbrain.harness.clusters.docker.record import bring_back
-from splitbrain.harness.clusters.docker.volumes import any_helper
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.clusters.docker.record import restore_containers
+from splitbrain.harness.clusters.docker.volumes import find_helper_image
+from splitbrain.harness.core.errors import SplitbrainError
 
 CHUNK = 1 << 16
-END_LIMIT_S = 10
+EXIT_TIMEOUT_S = 10
 
 
 def main(text: str) -> int:
@@ -39,22 +39,22 @@ def main(text: str) -> int:
         signal.signal(number, signal.SIG_IGN)
     engine = Engine()
     with engine.translate_errors("starting the helper container"):
-        container = create(engine, plan["name"], plan["command"], plan["labels"], host=plan["host"])
+        container = create_helper(engine, plan["name"], plan["command"], plan["labels"], host=plan["host"])
         try:
-            stream = attach(engine, container)
+            stream = attach_stdio(engine, container)
             engine.api.start(container)
         except BaseException:
-            remove(engine, container)
+            remove_container(engine, container)
             raise
-    threading.Thread(target=_pass_in, args=(stream,), daemon=True).start()
-    _pass_out(stream)
-    code = _end(engine, container)
-    if plan["keep"] and not owner_lives(plan["labels"]):
-        _start_again(engine, plan["keep"], plan["labels"].get(RUN, ""))
+    threading.Thread(target=_copy_stdin, args=(stream,), daemon=True).start()
+    _copy_output(stream)
+    code = _wait_for_exit(engine, container)
+    if plan["keep"] and not is_owner_alive(plan["labels"]):
+        _restart_attached(engine, plan["keep"], plan["labels"].get(RUN, ""))
     return code
 
 
-def _pass_in(stream: socket.socket) -> None:
+def _copy_stdin(stream: socket.socket) -> None:
     try:
         while data := os.read(0, CHUNK):
             stream.sendall(data)
@@ -64,8 +64,8 @@ def _pass_in(stream: socket.socket) -> None:
         stream.shutdown(socket.SHUT_WR)
 
 
-def _pass_out(stream: socket.socket) -> None:
-    frames = Frames()
+def _copy_output(stream: socket.socket) -> None:
+    frames = FrameParser()
     with contextlib.suppress(OSError):
         while data := stream.recv(CHUNK):
             for kind, part in frames.feed(data):
@@ -79,32 +79,32 @@ def _write(fd: int, data: bytes) -> None:
         view = view[os.write(fd, view) :]
 
 
-def _end(engine: Engine, container: str) -> int:
+def _wait_for_exit(engine: Engine, container: str) -> int:
     """Wait for the container and return its exit code. Remove it if it does not exit in time."""
     try:
-        return int(engine.api.wait(container, timeout=stretch(END_LIMIT_S))["StatusCode"])
+        return int(engine.api.wait(container, timeout=scale_limit(EXIT_TIMEOUT_S))["StatusCode"])
     except NotFound:
         return 0
     except (APIError, requests.RequestException):
         with contextlib.suppress(APIError, requests.RequestException):
-            remove(engine, container)
+            remove_container(engine, container)
         return 1
 
 
-def _start_again(engine: Engine, names: list[str], run: str) -> None:
+def _restart_attached(engine: Engine, names: list[str], run: str) -> None:
     with contextlib.suppress(APIError, requests.RequestException):
-        bring_back(engine, run, set(names) - _held_down(engine, run), any_helper(engine))
+        restore_containers(engine, run, set(names) - _stopped_by_other_runs(engine, run), find_helper_image(engine))
 
 
-def _held_down(engine: Engine, run: str) -> set[str]:
+def _stopped_by_other_runs(engine: Engine, run: str) -> set[str]:
     """Return the containers that other runs have killed or stopped and will restart themselves."""
-    from splitbrain.harness.clusters.docker.leftovers import held_by_others
+    from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
 
-    done = run_once(engine, ["python3", "-I", AGENT, "down", run], own_labels(run, 0, "once"))
+    done = run_once(engine, ["python3", "-I", AGENT, "down", run], run_labels(run, 0, "once"))
     try:
         return {name for names in json.loads(done.out).values() for name in names}
     except ValueError:  # unknown: then assume every container to which another run is attached
-        return held_by_others(engine, run)
+        return attached_by_other_runs(engine, run)
 
 
 if __name__ == "__main__":
@@ -113,5 +113,5 @@ if __name__ == "__main__":
     except SplitbrainError as error:
         print(error.seen, file=sys.stderr)
     except APIError as error:
-        print(explanation(error), file=sys.stderr)
+        print(format_api_error(error), file=sys.stderr)
     sys.exit(1)

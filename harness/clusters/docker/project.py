@@ -15,30 +15,30 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cluster import Attach, LeftOut
-from splitbrain.harness.clusters.docker.attach import choose, find_nodes
+from splitbrain.harness.core.protocols.cluster import Attach, ExcludedContainer
+from splitbrain.harness.clusters.docker.attach import select_containers, find_nodes
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.facts import containers
-from splitbrain.harness.clusters.docker.look import Inspector
-from splitbrain.harness.clusters.reach import Reached
-from splitbrain.harness.clusters.recognised import adopt, carried, instances_of
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.systems.facts import Container, Instance
-from splitbrain.harness.target import Node, Target
+from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.inspector import Inspector
+from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.containers import Container, Instance
+from splitbrain.harness.core.protocols.target import Node, Target
 
 
 class Project:
     """A project's running `nodes`, its other containers with the reason for each (`left_out`), and each node's facts (`seen`)."""
 
-    def __init__(self, engine: Engine, nodes: Sequence[Node], left_out: Sequence[LeftOut]) -> None:
+    def __init__(self, engine: Engine, nodes: Sequence[Node], left_out: Sequence[ExcludedContainer]) -> None:
         self.nodes, self.left_out, self._engine = nodes, left_out, engine
-        self.seen: Mapping[str, Container] = containers(engine, nodes)
+        self.seen: Mapping[str, Container] = inspect_containers(engine, nodes)
         self._endpoints = Endpoints(engine, secrets.token_hex(3), os.getpid())
 
-    async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> Reached:
+    async def site(self, instances: Mapping[str, Instance], ports: Mapping[str, int], options: Mapping[str, Any]) -> ClientSite:
         """Return a site on which these instances are reached as a run's clients would reach them. `ports` are the target's."""
-        by_name = {name: carried(instance, self.seen[name]) for name, instance in instances.items()}
+        by_name = {name: instance_for_node(instance, self.seen[name]) for name, instance in instances.items()}
         nodes = [msgspec.structs.replace(node, instance=by_name[node.name]) for node in self.nodes if node.name in by_name]
         with self._engine.translate_errors("looking at the containers"):
             snapshots = {node.name: await asyncio.to_thread(Inspector(self._engine).inspect, node.label) for node in nodes}
@@ -50,7 +50,7 @@ class Project:
                 raise ConnectionError(f"its container is {snapshots[node.name].detail}")
             return self._endpoints.endpoint(node.name, port, up[node.name])
 
-        return Reached(nodes, options, find_endpoint)
+        return ClientSite(nodes, options, find_endpoint)
 
     def close(self) -> None:
         """Close the connections."""
@@ -58,13 +58,13 @@ class Project:
 
 
 @contextlib.asynccontextmanager
-async def project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
+async def open_project(attach: Attach, must_run: bool = True) -> AsyncIterator[Project]:
     """Open the project for a `with` block. With `must_run=False` its nodes include stopped containers. Raise SetupError or UsageError."""
     engine = await asyncio.to_thread(Engine)
     found: Project | None = None
     try:
         found = await asyncio.to_thread(
-            lambda: Project(engine, *(choose(engine, attach) if must_run else (find_nodes(engine, attach, False), [])))
+            lambda: Project(engine, *(select_containers(engine, attach) if must_run else (find_nodes(engine, attach, False), [])))
         )
         yield found
     finally:
@@ -74,14 +74,14 @@ async def project(attach: Attach, must_run: bool = True) -> AsyncIterator[Projec
 
 
 @contextlib.asynccontextmanager
-async def recognised(attach: Attach, target: Target) -> AsyncIterator[Reached]:
+async def open_detected_nodes(attach: Attach, target: Target) -> AsyncIterator[ClientSite]:
     """Yield a site with the containers, running or not, that the target detects as its data nodes. Raise UsageError if there are none."""
-    async with project(attach, must_run=False) as opened:
+    async with open_project(attach, must_run=False) as opened:
         seen = {name: each if each.processes else _as_started(each) for name, each in opened.seen.items()}
-        instances = {name: each for name, each in instances_of(target, seen).items() if each.serves}
+        instances = {name: each for name, each in detect_instances(target, seen).items() if each.serves}
         if not instances:
             raise UsageError(f"nothing of {target.name} runs there", "nothing was touched", "splitbrain look shows what does")
-        adopt(target, instances)
+        adopt_instance_options(target, instances)
         yield await opened.site(instances, target.ports, target.opt)
 
 

@@ -22,18 +22,18 @@ from typing import Any, NamedTuple
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, explanation, own_labels
-from splitbrain.harness.clusters.docker.homes import Home, RestartsInPlace, homes, moved
+from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, format_api_error, run_labels
+from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, AddressRestorer, read_addresses, describe_address_change
 from splitbrain.harness.clusters.docker.restart_risks import describe_moved_ports, explain_failing_start, read_host_ports, suggest_repair
 
-RECORD, FOUND, PORTS = "record", f"{LABEL}.found", f"{LABEL}.ports"
+RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABEL}.ports"
 
 
 class RecordedContainer(NamedTuple):
     """The state of a running container when the run attached."""
 
     ident: str = ""
-    homes: tuple[Home, ...] = ()
+    homes: tuple[NetworkAddresses, ...] = ()
 
 
 class RestoreResult(NamedTuple):
@@ -44,37 +44,37 @@ class RestoreResult(NamedTuple):
     notes: list[str]
 
 
-def write(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None) -> None:
+def write_record(engine: Engine, run_id: str, owner_pid: int, names: Sequence[str], more: Mapping[str, str] | None = None) -> None:
     """Record the current state of these containers, with `more` as additional labels. Docker's exceptions propagate."""
     found, ports = {}, {}
     for name in names:
         inspected = engine.api.inspect_container(name)
         if inspected["State"]["Running"]:
-            found[name] = RecordedContainer(inspected["Id"], homes(inspected))
+            found[name] = RecordedContainer(inspected["Id"], read_addresses(inspected))
             ports[name] = read_host_ports(inspected)
-    labels = {**own_labels(run_id, owner_pid, RECORD), ATTACHED: ",".join(names), FOUND: json.dumps(found), **(more or {})}
-    engine.api.create_volume(f"sb-{run_id}-{RECORD}", labels={**labels, PORTS: json.dumps(ports)})
+    labels = {**run_labels(run_id, owner_pid, RECORD_ROLE), ATTACHED: ",".join(names), CONTAINERS_LABEL: json.dumps(found), **(more or {})}
+    engine.api.create_volume(f"sb-{run_id}-{RECORD_ROLE}", labels={**labels, PORTS_LABEL: json.dumps(ports)})
 
 
-def read(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
+def read_record(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
     """Return name -> recorded state from a record's labels. Records of older versions hold only the names of running containers."""
-    if FOUND not in labels:
+    if CONTAINERS_LABEL not in labels:
         return {name: RecordedContainer() for name in labels.get(ATTACHED, "").split(",") if name}
     return {
         name: RecordedContainer(
             ident,
-            tuple(Home(network, network_name, tuple(addresses), tuple(fixed)) for network, network_name, addresses, fixed in attachments),
+            tuple(NetworkAddresses(network, network_name, tuple(addresses), tuple(fixed)) for network, network_name, addresses, fixed in attachments),
         )
-        for name, (ident, attachments) in json.loads(labels[FOUND]).items()
+        for name, (ident, attachments) in json.loads(labels[CONTAINERS_LABEL]).items()
     }
 
 
 def is_record(volume: Mapping[str, Any]) -> bool:
     """Return True if the volume is a run's record."""
-    return (volume["Labels"] or {}).get(ROLE) == RECORD
+    return (volume["Labels"] or {}).get(ROLE) == RECORD_ROLE
 
 
-def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) -> RestoreResult:
+def restore_containers(engine: Engine, run_id: str, names: Collection[str], image: str) -> RestoreResult:
     """Restart a dead run's containers that were running when it attached, at their previous addresses.
 
     `image` is the helper image, which placeholder containers use.
@@ -82,15 +82,15 @@ def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) 
     result = RestoreResult([], [], [])
     found: dict[str, RecordedContainer] = {}
     ports: dict[str, dict[str, list[str]]] = {}
-    for volume in engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD}"]})["Volumes"] or ():
-        found |= read(volume["Labels"])
-        ports |= json.loads(volume["Labels"].get(PORTS, "{}"))
+    for volume in engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD_ROLE}"]})["Volumes"] or ():
+        found |= read_record(volume["Labels"])
+        ports |= json.loads(volume["Labels"].get(PORTS_LABEL, "{}"))
     down = {name: recorded for name, recorded in found.items() if name in names and _is_down(engine, name, result)}
-    restorer = RestartsInPlace(engine, own_labels(run_id, 0, "holds"), image)
+    restorer = AddressRestorer(engine, run_labels(run_id, 0, "holds"), image)
     failed = restorer.start(
         {name: recorded.homes for name, recorded in down.items()}, lambda name: _start(engine, name, down[name], result)
     )
-    result.failed.extend(f"container {name}: {explanation(error)}" for name, error in failed.items() if isinstance(error, APIError))
+    result.failed.extend(f"container {name}: {format_api_error(error)}" for name, error in failed.items() if isinstance(error, APIError))
     for name in sorted(ports.keys() & set(names)):  # also of containers that the run itself had restarted
         with contextlib.suppress(NotFound):
             result.notes.extend(
@@ -99,9 +99,9 @@ def bring_back(engine: Engine, run_id: str, names: Collection[str], image: str) 
     return result
 
 
-def forget(engine: Engine, run_id: str) -> int:
+def remove_record(engine: Engine, run_id: str) -> int:
     """Remove the run's record, and return how many record volumes there were."""
-    volumes = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD}"]})["Volumes"] or ()
+    volumes = engine.api.volumes(filters={"label": [f"{RUN}={run_id}", f"{ROLE}={RECORD_ROLE}"]})["Volumes"] or ()
     for volume in volumes:
         with contextlib.suppress(NotFound):
             engine.api.remove_volume(volume["Name"])
@@ -115,13 +115,13 @@ def _is_down(engine: Engine, name: str, result: RestoreResult) -> bool:
         return False
     if state["Running"]:
         return False
-    if stopped_by_hand(engine, name, state):
+    if was_stopped_by_user(engine, name, state):
         result.notes.append(f"{name} stays down: it was stopped by `docker stop`, not by the run")
         return False
     return True
 
 
-def stopped_by_hand(engine: Engine, name: str, state: Mapping[str, Any]) -> bool:
+def was_stopped_by_user(engine: Engine, name: str, state: Mapping[str, Any]) -> bool:
     """Return True if `docker stop` stopped the container, and False if not or if the Engine has forgotten the event.
 
     Runs send signals instead, which leave no `stop` event.
@@ -142,5 +142,5 @@ def _start(engine: Engine, name: str, recorded: RecordedContainer, result: Resto
     inspected = engine.api.inspect_container(name)
     if breaks := explain_failing_start(name, inspected):
         result.notes.append(f"{breaks}; to repair it, {suggest_repair(name, inspected)}")
-    if inspected["Id"] == recorded.ident and (change := moved(recorded.homes, homes(inspected))):
+    if inspected["Id"] == recorded.ident and (change := describe_address_change(recorded.homes, read_addresses(inspected))):
         result.notes.append(f"{name} has {change}")

@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from splitbrain.harness.systems.facts import Container, option_of
+from splitbrain.harness.core.protocols.containers import Container, find_option_value
 
 Inspected = Mapping[str, Any]
 ENDING_EFFECTS = frozenset({"process", "limit:memory", "limit:fds", "disk:damage"})  # faults that end a container, or may do so
@@ -101,7 +101,7 @@ def suggest_repair(name: str, shown: Inspected) -> str:
     permanent_fix = f"change its command to skip {found[1]} if the data directory is not empty"
     container = Container(name=name, env=dict(text.partition("=")[::2] for text in shown["Config"].get("Env") or ()))
     words = container.split(found[2])
-    folder = option_of(words, "-D", "--pgdata").rstrip("/")
+    folder = find_option_value(words, "-D", "--pgdata").rstrip("/")
     mounts = [str(each["Destination"]).rstrip("/") for each in shown.get("Mounts") or ()]
     on_volume = any(f"{folder}/".startswith(f"{mount}/") for mount in mounts)
     creates_slot = {"-C", "--create-slot"} & set(words)  # a second copy would fail on the existing slot

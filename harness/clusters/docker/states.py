@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 from splitbrain.harness.clusters.docker.engine import Engine
 
 SERVICE = "com.docker.compose.service"
-YOUNG = re.compile(r"Up (Less than a second|\d seconds?)$")
-CODE = re.compile(r"\((-?\d+)\)")
-STEADY_S, LOOK_EVERY_S = 10.0, 0.25  # Docker also counts a restart as successful after ten seconds
-WORDS = {"created": "never started", "removing": "being removed", "dead": "dead: Docker could not remove it"}
+JUST_STARTED = re.compile(r"Up (Less than a second|\d seconds?)$")
+EXIT_CODE = re.compile(r"\((-?\d+)\)")
+STABLE_AFTER_S, POLL_INTERVAL_S = 10.0, 0.25  # Docker also counts a restart as successful after ten seconds
+STATE_DESCRIPTIONS = {"created": "never started", "removing": "being removed", "dead": "dead: Docker could not remove it"}
 
 
 class ContainerState(NamedTuple):
@@ -30,36 +30,36 @@ class ContainerState(NamedTuple):
     says: str = ""
 
 
-def standing(engine: Engine, container: dict[str, Any], others: Sequence[dict[str, Any]]) -> ContainerState:
+def classify_container(engine: Engine, container: dict[str, Any], others: Sequence[dict[str, Any]]) -> ContainerState:
     """Classify a container from Docker's list, given the other containers. Docker's exceptions propagate."""
     state, status = container["State"], str(container.get("Status", ""))
     if state == "paused":
         return ContainerState(False, paused=True, says="paused")
-    if state == "running" and not (YOUNG.fullmatch(status) and _falls_again(engine, container["Id"])):
+    if state == "running" and not (JUST_STARTED.fullmatch(status) and _is_crash_looping(engine, container["Id"])):
         return ContainerState(True)
     if state in ("running", "restarting"):
         return ContainerState(False, says="it ends and is restarted again and again")
-    if state in WORDS:
-        return ContainerState(False, says=WORDS[state])
-    code = int(found[1]) if (found := CODE.search(status)) else -1
-    if code == 0 and not _goes_on_elsewhere(container, others) and not _is_restarted(engine, container["Id"]):
+    if state in STATE_DESCRIPTIONS:
+        return ContainerState(False, says=STATE_DESCRIPTIONS[state])
+    code = int(found[1]) if (found := EXIT_CODE.search(status)) else -1
+    if code == 0 and not _runs_elsewhere(container, others) and not _always_restarts(engine, container["Id"]):
         return ContainerState(False, finished=True, says="finished with code 0, so it counts as a completed job")
     return ContainerState(False, says=f"down, ended with code {code}")
 
 
-def _falls_again(engine: Engine, container: str) -> bool:
+def _is_crash_looping(engine: Engine, container: str) -> bool:
     """Return True if a container that was just restarted exits again. Watch it until it has run long enough to count as stable."""
     restarts = engine.api.inspect_container(container)["RestartCount"]
-    deadline = time.monotonic() + STEADY_S
+    deadline = time.monotonic() + STABLE_AFTER_S
     while restarts and time.monotonic() < deadline:
         found = engine.api.inspect_container(container)
         if found["State"]["Restarting"] or not found["State"]["Running"] or found["RestartCount"] != restarts:
             return True
-        time.sleep(LOOK_EVERY_S)
+        time.sleep(POLL_INTERVAL_S)
     return False
 
 
-def _goes_on_elsewhere(container: dict[str, Any], others: Sequence[dict[str, Any]]) -> bool:
+def _runs_elsewhere(container: dict[str, Any], others: Sequence[dict[str, Any]]) -> bool:
     """Return True if the same service or program runs in another container."""
     service, program = _service(container), _program(container)
     running = [each for each in others if each["State"] == "running"]
@@ -79,7 +79,7 @@ def _program(container: dict[str, Any]) -> str:
     return " ".join(words[:first])
 
 
-def _is_restarted(engine: Engine, container: str) -> bool:
+def _always_restarts(engine: Engine, container: str) -> bool:
     """Return True if the restart policy would have restarted the container, which means that someone stopped it."""
     policy = engine.api.inspect_container(container)["HostConfig"].get("RestartPolicy") or {}
     return policy.get("Name") in ("always", "unless-stopped")

@@ -12,15 +12,15 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine, own_labels
+from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 
 ROLE_DISKS = "disks"
-OPTIONS = "commit=300,noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
-PLACE = "/disks"
-ACCESS: dict[str, Any] = {"binds": ["/dev:/dev"], "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"]}  # loop devices and their control
-ATTACHED = {
+MOUNT_OPTIONS = "commit=300,noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
+DISKS_FOLDER = "/disks"
+LOOP_DEVICE_ACCESS: dict[str, Any] = {"binds": ["/dev:/dev"], "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"]}  # loop devices and their control
+UNAVAILABLE_WHEN_ATTACHED = {
     "works": False,
     "attached": True,
     "why": "attached containers use their owner's disks, which have other data too",
@@ -28,32 +28,32 @@ ATTACHED = {
 }
 
 
-def make(engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[str]) -> dict[str, Any]:
+def create_disks(engine: Engine, run_id: str, owner_pid: int, nodes: Sequence[str]) -> dict[str, Any]:
     """Create a device with a file system for each node, and return the fault agent's report. Docker's exceptions propagate."""
     name = f"sb-{run_id}-{ROLE_DISKS}"
-    engine.api.create_volume(name, labels=own_labels(run_id, owner_pid, ROLE_DISKS))
-    places = {node: {"image": f"{PLACE}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
+    engine.api.create_volume(name, labels=run_labels(run_id, owner_pid, ROLE_DISKS))
+    places = {node: {"image": f"{DISKS_FOLDER}/{volumes.image_name(run_id, node)}", "mount": ""} for node in nodes}
     command = ["python3", "-I", AGENT, *volumes.make_arguments(run_id, places, autoclear=False)]
-    host = {**ACCESS, "binds": [*ACCESS["binds"], f"{name}:{PLACE}"]}
-    done = run_once(engine, command, own_labels(run_id, owner_pid, "once"), host)
-    return volumes.answer(done.code, done.out, done.err)
+    host = {**LOOP_DEVICE_ACCESS, "binds": [*LOOP_DEVICE_ACCESS["binds"], f"{name}:{DISKS_FOLDER}"]}
+    done = run_once(engine, command, run_labels(run_id, owner_pid, "once"), host)
+    return volumes.parse_volume_report(done.code, done.out, done.err)
 
 
-def create(engine: Engine, name: str, device: str, labels: dict[str, str]) -> None:
+def create_device_volume(engine: Engine, name: str, device: str, labels: dict[str, str]) -> None:
     """Create a volume for this device's file system."""
-    engine.api.create_volume(name, driver="local", driver_opts={"type": "ext4", "device": device, "o": OPTIONS}, labels=labels)
+    engine.api.create_volume(name, driver="local", driver_opts={"type": "ext4", "device": device, "o": MOUNT_OPTIONS}, labels=labels)
 
 
-def drop(engine: Engine, run_id: str) -> tuple[int, list[str]]:
+def free_disks(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Free the devices of a run whose containers are gone. Return the number freed and a message for each failure."""
     wanted = {"label": [f"{RUN}={run_id}", f"{LABEL}=1"]}
-    if not any(is_disks(each) for each in engine.api.volumes(filters=wanted)["Volumes"] or ()):
+    if not any(is_disk_image_volume(each) for each in engine.api.volumes(filters=wanted)["Volumes"] or ()):
         return 0, []
-    image = any_helper(engine)
+    image = find_helper_image(engine)
     if not image:
         return 0, [f"loop devices of run {run_id}: the helper's image is missing (splitbrain prepare builds it)"]
     command = ["python3", "-I", AGENT, *volumes.drop_arguments(run_id)]
-    done = run_once(engine, command, own_labels(run_id, 0, "once"), ACCESS, image=image)
+    done = run_once(engine, command, run_labels(run_id, 0, "once"), LOOP_DEVICE_ACCESS, image=image)
     try:
         answer = json.loads(done.out)
     except ValueError:
@@ -61,12 +61,12 @@ def drop(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     return len(answer["removed"]), list(answer["left"])
 
 
-def is_disks(volume: Mapping[str, Any]) -> bool:
+def is_disk_image_volume(volume: Mapping[str, Any]) -> bool:
     """Return True if the volume holds a run's disk images."""
     return (volume["Labels"] or {}).get(ROLE) == ROLE_DISKS
 
 
-def any_helper(engine: Engine) -> str:
+def find_helper_image(engine: Engine) -> str:
     """Return this version's helper image, else the newest of another version (which can also heal), else ""."""
     if engine.image_id(helper_tag()):
         return helper_tag()

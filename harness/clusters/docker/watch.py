@@ -20,19 +20,19 @@ import requests
 import urllib3
 from docker.errors import DockerException
 
-from splitbrain.harness.busy import stretch
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.engine import Engine
-from splitbrain.harness.clusters.docker.helper import Frames
-from splitbrain.harness.masking import mask
+from splitbrain.harness.clusters.docker.helper import FrameParser
+from splitbrain.harness.core.masking import mask
 
 RETRY_S = 0.5
 CHUNK = 1 << 16
-SECRET, SHORTEST = re.compile(r"PASS|SECRET|TOKEN", re.IGNORECASE), 4
-STOP_TOLD_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
-TROUBLE = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
+SECRET_NAME, MIN_SECRET_LENGTH = re.compile(r"PASS|SECRET|TOKEN", re.IGNORECASE), 4
+STOP_EVENT_WAIT_S = 1.0  # how long to wait for a `stop` event; an idle Engine takes a few milliseconds
+DOCKER_ERRORS = (DockerException, requests.RequestException, urllib3.exceptions.HTTPError, OSError, ValueError)
 
 
-class Exits:
+class EventWatcher:
     """A thread that reads the Engine's events and calls these callbacks:
 
         on_start(node)                  the container started
@@ -75,7 +75,7 @@ class Exits:
     def close(self) -> None:
         """Stop watching."""
         self._closing.set()
-        with contextlib.suppress(*TROUBLE, AttributeError):
+        with contextlib.suppress(*DOCKER_ERRORS, AttributeError):
             if self._stream is not None:
                 self._stream.close()
 
@@ -87,7 +87,7 @@ class Exits:
                     if self._closing.is_set():
                         return
                     self._handle_event(event)
-            except TROUBLE:
+            except DOCKER_ERRORS:
                 pass
             self._closing.wait(RETRY_S)  # the stream ended: the Engine restarts or is gone, which its next call reports
 
@@ -117,7 +117,7 @@ class Exits:
             if expected or node not in self._signalled:
                 self._on_exit(*told)
             else:
-                self._held_back[node] = threading.Timer(stretch(STOP_TOLD_S), self._on_exit, told)
+                self._held_back[node] = threading.Timer(scale_limit(STOP_EVENT_WAIT_S), self._on_exit, told)
                 self._held_back[node].start()
 
 
@@ -140,7 +140,7 @@ class ServiceLog:
             if self._thread is not None and self._thread.is_alive():
                 return
             env = self._engine.api.inspect_container(container)["Config"].get("Env") or ()
-            self._secrets = secrets(env, self._also_secret)
+            self._secrets = find_secrets(env, self._also_secret)
             stream = self._engine.api.attach_socket(container, params={"stdout": 1, "stderr": 1, "stream": 1})
             raw: socket.socket = getattr(stream, "_sock", stream)
             raw.settimeout(None)
@@ -161,14 +161,14 @@ class ServiceLog:
         self.wait_for_end(1.0)
 
     def _copy_output(self, stream: socket.socket, terminal: bool) -> None:
-        frames, partial_lines = Frames(terminal), {1: b"", 2: b""}
+        frames, partial_lines = FrameParser(terminal), {1: b"", 2: b""}
         with open(self._path, "ab", buffering=0) as file, contextlib.suppress(OSError):
             while data := stream.recv(CHUNK):
-                stamp = _stamp()
+                stamp = _timestamp()
                 for kind, part in frames.feed(data):
                     *lines, partial_lines[kind] = (partial_lines.get(kind, b"") + part).split(b"\n")
                     self._write(file, stamp, lines)
-            self._write(file, _stamp(), [rest for rest in partial_lines.values() if rest])
+            self._write(file, _timestamp(), [rest for rest in partial_lines.values() if rest])
         stream.close()
 
     def _write(self, file: Any, stamp: str, lines: list[bytes]) -> None:
@@ -181,15 +181,15 @@ class ServiceLog:
             file.write(f"{stamp}{text}\n".encode())
 
 
-def secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
+def find_secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
     """Return the passwords among a container's environment variables, plus `also`, longest first, for masking in logs.
 
     A value that a non-secret variable has too, such as a user name, does not count as a secret.
     """
     named = dict(text.partition("=")[::2] for text in env)
-    candidates = {*also, *(value for name, value in named.items() if SECRET.search(name))}
-    known = {value for name, value in named.items() if not SECRET.search(name)}
-    return sorted((value for value in candidates - known if len(value) >= SHORTEST), key=len, reverse=True)
+    candidates = {*also, *(value for name, value in named.items() if SECRET_NAME.search(name))}
+    known = {value for name, value in named.items() if not SECRET_NAME.search(name)}
+    return sorted((value for value in candidates - known if len(value) >= MIN_SECRET_LENGTH), key=len, reverse=True)
 
 
 def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
@@ -199,14 +199,14 @@ def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
     """
     try:
         text: str = engine.api.logs(shown["Id"], tail=5).decode(errors="replace")
-    except TROUBLE:
+    except DOCKER_ERRORS:
         return ""
-    for secret in secrets(shown["Config"].get("Env") or ()):
+    for secret in find_secrets(shown["Config"].get("Env") or ()):
         text = text.replace(secret, "…")
     return mask(text).strip().rpartition("\n")[2][:300]
 
 
-def _stamp() -> str:
+def _timestamp() -> str:
     """Return the controller's time (UTC) in the format that the logs of all clusters use."""
     now = time.time()
     return time.strftime("%H:%M:%S", time.gmtime(now)) + f".{int(now * 1e3) % 1000:03d} "

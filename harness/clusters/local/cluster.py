@@ -23,28 +23,28 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.clients.names import EFFECT as CLIENTS
-from splitbrain.harness.cluster import NOTHING, ClusterSpec, Completed, Diagnosis, Links, Place, Say, Status
+from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
+from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, LinkController, NodeLocation, Say, Status
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.callers import NODE_MARK, RUN_MARK
-from splitbrain.harness.clusters.commands import run_here, until_cancelled
-from splitbrain.harness.clusters.local import bubble
-from splitbrain.harness.clusters.local.leftovers import OWNER_MARK, diagnose, end_leftovers, owner_mark
+from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
+from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.clusters.local import sandbox
+from splitbrain.harness.clusters.local.leftovers import OWNER_ENV_VAR, diagnose, kill_leftovers, process_identity
 from splitbrain.harness.clusters.local.links import RelayLinks
-from splitbrain.harness.clusters.local.net import NETWORK, address_of
-from splitbrain.harness.clusters.node_versions import NodeVersions, offers, other_site
+from splitbrain.harness.clusters.local.net import NETWORK, node_address
+from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
 from splitbrain.harness.clusters.recipes import local_programs, python_packages
-from splitbrain.harness.clusters.service_process import ServiceProcess, enter
-from splitbrain.harness.errors import SetupError
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.planes.disks import OWN_VOLUME
-from splitbrain.harness.target import Node, Recipe, Service, Target
+from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 
 BRIDGE, NET = "splitbrain0", "splitbrain"
-MODE = "SPLITBRAIN_LOCAL"
+MODE_ENV_VAR = "SPLITBRAIN_LOCAL"
 NAMESPACES, RELAY = "namespaces", "relay"
-RELAY_FIRST = 110  # last byte of the first relay's loopback address
+FIRST_RELAY_HOST = 110  # last byte of the first relay's loopback address
 
 
 class LocalCluster:
@@ -61,7 +61,7 @@ class LocalCluster:
         self.mode = RELAY if self._why_relay else NAMESPACES
         rng = random.Random(spec.run_id)
         self.loopback = f"127.{rng.randint(64, 250)}.{rng.randint(1, 250)}."
-        self.links: Links | None = None
+        self.links: LinkController | None = None
         self.network = spec.target.network  # the message network of nodes without sockets, if any
         self.relays = RelayLinks(spec.run_id) if self.mode == RELAY and self.network is None else None
         self.links = self.network or self.relays
@@ -81,21 +81,21 @@ class LocalCluster:
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
         """Run `main` inside the sandbox, or in this process in relay mode if namespaces are forbidden."""
-        os.environ[OWNER_MARK] = owner_mark(os.getpid())
+        os.environ[OWNER_ENV_VAR] = process_identity(os.getpid())
         LocalCluster._why_relay = ""
-        if os.environ.get(MODE) == RELAY:
-            LocalCluster._why_relay = f"{MODE}={RELAY} is set"
+        if os.environ.get(MODE_ENV_VAR) == RELAY:
+            LocalCluster._why_relay = f"{MODE_ENV_VAR}={RELAY} is set"
             return main()
         try:
-            return bubble.run_in_bubble(main)
-        except bubble.Forbidden as error:
+            return sandbox.run_in_sandbox(main)
+        except sandbox.NamespacesForbidden as error:
             LocalCluster._why_relay = str(error)
             return main()
 
     @classmethod
     def diagnose(cls) -> Sequence[Diagnosis]:
         """Report what the local cluster can do on this machine."""
-        return diagnose(bubble.why_forbidden())
+        return diagnose(sandbox.sandbox_unavailable_reason())
 
     @classmethod
     def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
@@ -107,19 +107,19 @@ class LocalCluster:
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
         """Kill the nodes of dead runs. Only relay mode can leave any."""
-        return end_leftovers(everyone, say)
+        return kill_leftovers(everyone, say)
 
     @classmethod
     def heal_run(cls, run_id: str, say: Say) -> tuple[int, int]:
         """Kill the nodes of one run whose process has died."""
-        return end_leftovers(False, say, only=run_id)
+        return kill_leftovers(False, say, only=run_id)
 
     async def up(self) -> None:
         """Create the network and the folders, start the agent."""
         recipe = self.spec.target.recipe()
         assert recipe is not None, "checked before the run"
         self.programs = local_programs(recipe, True, self.spec.say)
-        if self.spec.needs & OWN_VOLUME:
+        if self.spec.needs & EFFECTS_NEEDING_VOLUME:
             await self._make_volumes()
         for node in self.nodes:
             for folder in (self.data(node), self.conf(node)):
@@ -145,7 +145,7 @@ class LocalCluster:
         places = {node.name: {"image": image[node.name], "mount": self._disk(node)} for node in self.nodes}
         argv = [*_agent_program(), *volumes.make_arguments(self.run_id, places, autoclear=True)]
         done = await asyncio.to_thread(subprocess.run, argv, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL)
-        self.volumes = volumes.answer(done.returncode, done.stdout, done.stderr)
+        self.volumes = volumes.parse_volume_report(done.returncode, done.stdout, done.stderr)
         self._devices = dict(self.volumes.get("devices", {}))
         self._device_fds = [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in self._devices.values()]
 
@@ -159,7 +159,7 @@ class LocalCluster:
             raise SetupError(
                 f"the network of the nodes could not be made: {message}",
                 "nothing was run",
-                f"splitbrain doctor says what is missing; {MODE}={RELAY} works without it",
+                f"splitbrain doctor says what is missing; {MODE_ENV_VAR}={RELAY} works without it",
             )
 
     async def probe(self) -> Mapping[str, Mechanism]:
@@ -186,7 +186,7 @@ class LocalCluster:
             path = Path(self.conf(node)) / name
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(content)
-        env = {**self._packages(node.name), **service.env, RUN_MARK: self.run_id, NODE_MARK: node.name}
+        env = {**self._packages(node.name), **service.env, RUN_ENV_VAR: self.run_id, NODE_ENV_VAR: node.name}
         log = self.spec.logs / node.name / "service.log"
 
         def on_exit(code: int) -> None:
@@ -210,7 +210,7 @@ class LocalCluster:
         if recipe is None or recipe == self.spec.target.recipe():
             return target.service(node, self)
         programs = local_programs(recipe, True, self.spec.say)
-        return target.service(node, other_site(self, lambda name: str(programs[name]), lambda name: str(recipe.files[name])))
+        return target.service(node, site_for_version(self, lambda name: str(programs[name]), lambda name: str(recipe.files[name])))
 
     def _packages(self, node: str) -> dict[str, str]:
         """Return the environment that lets a node's Python find the packages of its recipe."""
@@ -227,7 +227,7 @@ class LocalCluster:
             self.versions.set(node, target)
             if wiped:
                 (found,) = self._nodes_named([node])
-                await asyncio.to_thread(_empty, Path(self.data(found)))
+                await asyncio.to_thread(_empty_folder, Path(self.data(found)))
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes."""
@@ -239,7 +239,7 @@ class LocalCluster:
             except SetupError:
                 return False
 
-        return offers(self.spec.target, False, "another program on the same data", ready)
+        return version_mechanisms(self.spec.target, False, "another program on the same data", ready)
 
     async def kill(self, nodes: Sequence[str]) -> None:
         """SIGKILL all processes of the nodes at once."""
@@ -267,21 +267,21 @@ class LocalCluster:
         code = process.exit_code
         return Status(code is None, [process.pid] if code is None else [], code)
 
-    async def place(self, node: str) -> Place:
+    async def place(self, node: str) -> NodeLocation:
         """Return a node's current processes, namespace and addresses."""
         status = await self.status(node)
         found = next(each for each in self.nodes if each.name == node)
         bridges = {NET: BRIDGE} if self.relays is None else {}
         device = self._devices.get(node, "")
         disk = self._disk(found) if device else ""
-        return Place(status.pids, self._netns(node), [(NET, self.address(found))], bridges, "", self.data(found), disk, device)
+        return NodeLocation(status.pids, self._netns(node), [(NET, self.address(found))], bridges, "", self.data(found), disk, device)
 
-    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
+    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
         """Run a command in the node's namespaces. It is killed on cancellation, and on a timeout, which gives exit code 124."""
         netns = self._netns(node)
-        node_env = {**self._packages(node), RUN_MARK: self.run_id, NODE_MARK: node}
-        enter_namespace = (lambda: enter(netns)) if netns else None
-        return await until_cancelled(lambda stop: run_here(argv, {**env, **node_env}, timeout_s, stop, enter_namespace))
+        node_env = {**self._packages(node), RUN_ENV_VAR: self.run_id, NODE_ENV_VAR: node}
+        enter_namespace = (lambda: enter_netns(netns)) if netns else None
+        return await run_cancellable(lambda stop: run_local_command(argv, {**env, **node_env}, timeout_s, stop, enter_namespace))
 
     async def put(self, node: str, path: str, content: bytes) -> None:
         """Write a file of a node (paths below its data or conf folder)."""
@@ -294,18 +294,18 @@ class LocalCluster:
 
     def address(self, node: Node) -> str:
         """Return the address that peers use: the node's own, or its relay's."""
-        return address_of(node.index) if self.relays is None else f"{self.loopback}{RELAY_FIRST + node.index}"
+        return node_address(node.index) if self.relays is None else f"{self.loopback}{FIRST_RELAY_HOST + node.index}"
 
     def listen(self, node: Node) -> str:
         """Return the address that the node's service binds."""
-        return address_of(node.index) if self.relays is None else f"{self.loopback}{node.index + 11}"
+        return node_address(node.index) if self.relays is None else f"{self.loopback}{node.index + 11}"
 
     def endpoint(self, node: Node, port: int) -> tuple[str, int]:
         """Return the node's own address and port: clients bypass the relays between nodes."""
         return self.listen(node), port
 
     def data(self, node: Node) -> str:
-        return f"{self._disk(node)}/{volumes.FOLDER}" if node.name in self._devices else str(self.root / node.name / "data")
+        return f"{self._disk(node)}/{volumes.DATA_FOLDER}" if node.name in self._devices else str(self.root / node.name / "data")
 
     def conf(self, node: Node) -> str:
         return str(self.root / node.name / "conf")
@@ -352,12 +352,12 @@ class LocalCluster:
         if self.mode == NAMESPACES and (self.root / "net").is_dir():
             for node in self.nodes:
                 with contextlib.suppress(OSError):
-                    bubble.call("umount2", os.fsencode(self.root / "net" / node.name), 2)
+                    sandbox.call_libc("umount2", os.fsencode(self.root / "net" / node.name), 2)
             with contextlib.suppress(OSError):
-                bubble.call("umount2", os.fsencode(self.root / "net"), 2)
+                sandbox.call_libc("umount2", os.fsencode(self.root / "net"), 2)
         for node in self.nodes if self._devices else ():
             with contextlib.suppress(OSError):
-                bubble.call("umount2", os.fsencode(self._disk(node)), 2)
+                sandbox.call_libc("umount2", os.fsencode(self._disk(node)), 2)
         while self._device_fds:
             os.close(self._device_fds.pop())
         shutil.rmtree(self.root, ignore_errors=True)
@@ -373,7 +373,7 @@ class LocalCluster:
         return [node for node in self.nodes if node.name in names]
 
 
-def _empty(folder: Path) -> None:
+def _empty_folder(folder: Path) -> None:
     """Remove a folder's content, but keep the folder, since it may be a mount point."""
     for path in folder.iterdir():
         if path.is_dir() and not path.is_symlink():

@@ -9,33 +9,33 @@ from __future__ import annotations
 import contextlib
 import os
 
-from splitbrain.harness.clusters.callers import NODE_MARK, RUN_MARK
-from splitbrain.harness.clusters.local.bubble import CLONE_NEWNET, CLONE_NEWUSER, call
+from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
+from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, CLONE_NEWUSER, call_libc
 
 
-def join(run_id: str) -> str:
+def join_run_network(run_id: str) -> str:
     """Enter a run's network. Return "" on success, or else the reason. Call this before starting any thread or event loop."""
-    found = _conductor(run_id)
+    found = _find_run_process(run_id)
     if not found:
         return "none of its nodes is running: nodes of the local cluster end with their run"
     try:
         for kind, flag in (("user", CLONE_NEWUSER), ("net", CLONE_NEWNET)):
             if os.readlink(f"/proc/{found}/ns/{kind}") != os.readlink(f"/proc/self/ns/{kind}"):
                 with open(f"/proc/{found}/ns/{kind}") as file:
-                    call("setns", file.fileno(), flag)
+                    call_libc("setns", file.fileno(), flag)
     except OSError as error:
         return f"the network of its nodes cannot be entered: {error.strerror}"
     return ""
 
 
-def _conductor(run_id: str) -> int:
+def _find_run_process(run_id: str) -> int:
     """Return the pid of the process that started the run's nodes, or 0 if there is none."""
-    run_variable = f"{RUN_MARK}={run_id}".encode()
+    run_variable = f"{RUN_ENV_VAR}={run_id}".encode()
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             with open(f"/proc/{name}/environ", "rb") as file:
                 environ = file.read().split(b"\0")
-            if run_variable in environ and any(each.startswith(NODE_MARK.encode()) for each in environ):
+            if run_variable in environ and any(each.startswith(NODE_ENV_VAR.encode()) for each in environ):
                 with open(f"/proc/{name}/status") as file:
                     parent = next(int(line.split()[1]) for line in file if line.startswith("PPid:"))
                 with open(f"/proc/{parent}/environ", "rb") as file:

@@ -13,14 +13,14 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.cluster import Diagnosis, Say
-from splitbrain.harness.clusters.callers import NODE_MARK, RUN_MARK
+from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
+from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
 
-OWNER_MARK = "SPLITBRAIN_OWNER"
-AGENTS = (b"nemeses/agent", b"splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container
+OWNER_ENV_VAR = "SPLITBRAIN_OWNER"
+AGENT_PATHS = (b"nemeses/agent", b"splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container
 
 
-def owner_mark(pid: int) -> str:
+def process_identity(pid: int) -> str:
     """Return "pid:start time", which identifies a process, or "" if it does not exist."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
@@ -29,18 +29,18 @@ def owner_mark(pid: int) -> str:
         return ""
 
 
-def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+def kill_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     """Kill the node processes whose owner is dead, or with `everyone` all of them, and remove empty control groups.
 
     Return the counts (removed, failed). `only` restricts this to one run id.
     """
     killed = failed = 0
-    for pid, environ in _marked():
-        owner = environ.get(OWNER_MARK, "")
-        alive = bool(owner) and owner_mark(int(owner.partition(":")[0])) == owner
-        if (alive and not everyone) or (only and environ[RUN_MARK] != only):
+    for pid, environ in _node_processes():
+        owner = environ.get(OWNER_ENV_VAR, "")
+        alive = bool(owner) and process_identity(int(owner.partition(":")[0])) == owner
+        if (alive and not everyone) or (only and environ[RUN_ENV_VAR] != only):
             continue
-        who = f"{environ.get(NODE_MARK)} of run {environ[RUN_MARK]}"
+        who = f"{environ.get(NODE_ENV_VAR)} of run {environ[RUN_ENV_VAR]}"
         try:
             os.kill(pid, signal.SIGKILL)
             killed += 1
@@ -50,20 +50,20 @@ def end_leftovers(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
         except PermissionError:
             failed += 1
             say(f"{who} (process {pid}) belongs to another user.\nWay out: sudo splitbrain heal")
-    removed, kept = remove_groups(everyone, say, only)
+    removed, kept = remove_empty_cgroups(everyone, say, only)
     return killed + removed, failed + kept
 
 
-def remove_groups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
+def remove_empty_cgroups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     """Remove agents' empty control groups, unless their agent may still be alive. Return the counts (removed, failed)."""
     removed = failed = 0
     agents = [] if everyone else list(_agents())
-    for folder in _groups():
+    for folder in _agent_cgroups():
         if only and not os.path.basename(folder).startswith(f"splitbrain_{only}_"):
             continue
         try:
             with open(f"{folder}/cgroup.procs") as file:
-                if file.read().strip() or any(_may_have_made(folder, *agent) for agent in agents):
+                if file.read().strip() or any(_may_have_created(folder, *agent) for agent in agents):
                     continue
             os.rmdir(folder)
             removed += 1
@@ -76,14 +76,14 @@ def remove_groups(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
     return removed, failed
 
 
-def _groups() -> list[str]:
+def _agent_cgroups() -> list[str]:
     """Return the folders of control groups that are named as agents name them: splitbrain_<run>_<node>."""
     with open("/proc/self/mountinfo") as file:
         mounts = [row.split(" - ")[0].split()[4] for row in file if " - cgroup" in row]
     return [where for mount in mounts for where, _, _ in os.walk(mount, topdown=False) if os.path.basename(where).startswith("splitbrain_")]
 
 
-def _may_have_made(folder: str, since: float, run: str) -> bool:
+def _may_have_created(folder: str, since: float, run: str) -> bool:
     """Return True if the agent is older than the group, and belongs to the group's run or to an unknown one."""
     return os.path.basename(folder).startswith(f"splitbrain_{run}_" if run else "splitbrain_") and since <= os.stat(folder).st_mtime + 1
 
@@ -96,15 +96,15 @@ def _agents() -> Iterator[tuple[float, str]]:
         with contextlib.suppress(OSError):
             with open(f"/proc/{name}/cmdline", "rb") as file:
                 command = file.read()
-            if not any(agent in command for agent in AGENTS):
+            if not any(agent in command for agent in AGENT_PATHS):
                 continue
-            ticks = int(owner_mark(int(name)).partition(":")[2] or 0)
+            ticks = int(process_identity(int(name)).partition(":")[2] or 0)
             words = command.decode(errors="replace").split("\0")
             run = words[words.index("of") + 1] if "of" in words[:-1] else ""
             yield booted + ticks / os.sysconf("SC_CLK_TCK"), run
 
 
-def _marked() -> Iterator[tuple[int, dict[str, str]]]:
+def _node_processes() -> Iterator[tuple[int, dict[str, str]]]:
     """Yield the node processes in our pid namespace. Pids from a sandbox or container would mean other processes here."""
     ours = os.readlink("/proc/self/ns/pid")
     for name in os.listdir("/proc"):
@@ -116,7 +116,7 @@ def _marked() -> Iterator[tuple[int, dict[str, str]]]:
             with open(f"/proc/{name}/environ", "rb") as file:
                 pairs = (item.partition(b"=") for item in file.read().split(b"\0"))
                 environ = {key.decode(): value.decode(errors="replace") for key, _, value in pairs if key.startswith(b"SPLITBRAIN_")}
-            if RUN_MARK in environ and NODE_MARK in environ:
+            if RUN_ENV_VAR in environ and NODE_ENV_VAR in environ:
                 yield int(name), environ
 
 

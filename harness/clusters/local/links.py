@@ -13,8 +13,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.clusters.relay import PROBE_S
-from splitbrain.harness.errors import LostError, SetupError
+from splitbrain.harness.clusters.relay import PROBE_TIMEOUT_S
+from splitbrain.harness.core.errors import LostError, SetupError
 
 ANSWER_LIMIT_S = 10.0
 
@@ -66,7 +66,7 @@ class RelayLinks:
 
     async def probe(self, src: str, dst: str) -> bool:
         """Return True if a message from `src` reaches `dst`."""
-        return await self.measure(src, dst, 0, PROBE_S) is not None
+        return await self.measure(src, dst, 0, PROBE_TIMEOUT_S) is not None
 
     async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
         """Return the seconds that a message of this size takes from `src` to `dst`, or None if it does not arrive within `limit_s`."""

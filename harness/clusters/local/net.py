@@ -15,16 +15,16 @@ import os
 import sys
 from pathlib import Path
 
-from splitbrain.harness.clusters.local.bubble import CLONE_NEWNET, call
+from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, call_libc
 
 MS_BIND = 4096
 NETWORK = "198.18.0.0/24"  # reserved for network tests (RFC 2544), and invisible outside the sandbox
-FIRST = 10  # n1 has .11
+HOST_OFFSET = 10  # n1 has .11
 
 
-def address_of(index: int, network: str = NETWORK) -> str:
+def node_address(index: int, network: str = NETWORK) -> str:
     """Return the address of the node with this index."""
-    return str(ipaddress.ip_network(network)[FIRST + 1 + index])
+    return str(ipaddress.ip_network(network)[HOST_OFFSET + 1 + index])
 
 
 def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> None:
@@ -32,7 +32,7 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
     from pyroute2 import IPRoute
 
     own_namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
-    call("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", 0, b"size=64k")
+    call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", 0, b"size=64k")
     prefix = ipaddress.ip_network(network).prefixlen
     with IPRoute() as outer:
         outer.link("set", index=1, state="up")
@@ -44,21 +44,21 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
             namespace_file = folder / node
             namespace_file.touch()
             # Create a namespace, keep it alive by bind-mounting it on a file, and go back.
-            call("unshare", CLONE_NEWNET)
-            call("mount", b"/proc/self/ns/net", os.fsencode(namespace_file), None, MS_BIND, None)
-            call("setns", own_namespace, CLONE_NEWNET)
+            call_libc("unshare", CLONE_NEWNET)
+            call_libc("mount", b"/proc/self/ns/net", os.fsencode(namespace_file), None, MS_BIND, None)
+            call_libc("setns", own_namespace, CLONE_NEWNET)
             node_namespace = os.open(namespace_file, os.O_RDONLY)
             outer.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": node_namespace})
             port = outer.link_lookup(ifname=f"sb-{node}")[0]
             outer.link("set", index=port, master=bridge_index, state="up")
-            call("setns", node_namespace, CLONE_NEWNET)
+            call_libc("setns", node_namespace, CLONE_NEWNET)
             Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # leave only the address that partitions block
             with IPRoute() as inner:
                 inner.link("set", index=1, state="up")
                 eth0 = inner.link_lookup(ifname="eth0")[0]
-                inner.addr("add", index=eth0, address=address_of(number, network), prefixlen=prefix)
+                inner.addr("add", index=eth0, address=node_address(number, network), prefixlen=prefix)
                 inner.link("set", index=eth0, state="up")
-            call("setns", own_namespace, CLONE_NEWNET)
+            call_libc("setns", own_namespace, CLONE_NEWNET)
             os.close(node_namespace)
 
 

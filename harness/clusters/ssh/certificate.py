@@ -13,9 +13,9 @@ from typing import Any, NamedTuple
 
 import paramiko
 
-MARK = "-cert-v01@openssh.com"
-HOST = 2  # certificate type; 1 is a user certificate
-_NUMBERS = {"ssh-ed25519": 1, "ssh-rsa": 2}  # fields in the public key; elliptic curve keys have two
+CERTIFICATE_SUFFIX = "-cert-v01@openssh.com"
+HOST_CERTIFICATE = 2  # certificate type; 1 is a user certificate
+_KEY_FIELD_COUNTS = {"ssh-ed25519": 1, "ssh-rsa": 2}  # fields in the public key; elliptic curve keys have two
 
 
 class Certificate(NamedTuple):
@@ -31,12 +31,12 @@ class Certificate(NamedTuple):
     signature: bytes
 
 
-def read(blob: bytes) -> Certificate:
+def parse_certificate(blob: bytes) -> Certificate:
     """Parse a certificate. Raise ValueError if it is malformed."""
     try:
         message = paramiko.Message(blob)
-        name = message.get_text().removesuffix(MARK)
-        for _ in range(1 + _NUMBERS.get(name, 2)):  # a nonce first
+        name = message.get_text().removesuffix(CERTIFICATE_SUFFIX)
+        for _ in range(1 + _KEY_FIELD_COUNTS.get(name, 2)):  # a nonce first
             message.get_binary()
         message.get_int64()  # the serial number
         kind = message.get_int()
@@ -53,7 +53,7 @@ def read(blob: bytes) -> Certificate:
         raise ValueError(f"a torn certificate: {error}") from error
 
 
-def fault(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str:
+def certificate_problem(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str:
     """Return why the certificate does not identify the host as `name`, or "" if it does. The caller checks its authority."""
     kind = paramiko.Message(certificate.signature).get_text()
     if kind not in algorithms:
@@ -65,18 +65,18 @@ def fault(certificate: Certificate, name: str, algorithms: Sequence[str]) -> str
     if not authority.verify_ssh_sig(certificate.signed, paramiko.Message(certificate.signature)):
         return "its signature is wrong"
     now = time.time()
-    if certificate.kind != HOST:
+    if certificate.kind != HOST_CERTIFICATE:
         return "it is not a host certificate"
     if now < certificate.valid_after:
-        return f"it is valid from {_day(certificate.valid_after)} on"
+        return f"it is valid from {_format_time(certificate.valid_after)} on"
     if now >= certificate.valid_before:
-        return f"it expired on {_day(certificate.valid_before)}"
-    if not any(matches(name, principal) for principal in certificate.principals):
+        return f"it expired on {_format_time(certificate.valid_before)}"
+    if not any(matches_pattern(name, principal) for principal in certificate.principals):
         return f"it is for {', '.join(certificate.principals) or 'no name'}, not for {name}"
     return "it has unknown critical options" if certificate.critical else ""
 
 
-def matches(name: str, pattern: str) -> bool:
+def matches_pattern(name: str, pattern: str) -> bool:
     """Return True if the name matches an ssh pattern, in which only `*` and `?` are special."""
     if "*" not in pattern and "?" not in pattern:
         return name == pattern
@@ -90,5 +90,5 @@ def _strings(packed: bytes) -> list[str]:
     return found
 
 
-def _day(seconds: int) -> str:
+def _format_time(seconds: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(min(seconds, 253402300799)))

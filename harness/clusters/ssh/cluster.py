@@ -22,30 +22,30 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.cluster import NOTHING, ClusterSpec, Completed, Diagnosis, Links, Place, Say, Status
-from splitbrain.harness.clusters.commands import held
-from splitbrain.harness.clusters.docker.endpoints import reach
-from splitbrain.harness.clusters.node_versions import NodeVersions, offers, other_site
+from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, LinkController, NodeLocation, Say, Status
+from splitbrain.harness.clusters.commands import wrap_kill_on_eof
+from splitbrain.harness.clusters.docker.endpoints import try_connect
+from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.clusters.ssh import pipe as ssh_pipe
 from splitbrain.harness.clusters.ssh.disks import HostDisk
-from splitbrain.harness.clusters.ssh.files import directory_of
-from splitbrain.harness.clusters.ssh.forward import Forward
-from splitbrain.harness.clusters.ssh.host import ANSWER_S, KeeperRefused, NodeHost
+from splitbrain.harness.clusters.ssh.files import run_directory
+from splitbrain.harness.clusters.ssh.forward import PortForward
+from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, SupervisorError, NodeHost
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
-from splitbrain.harness.clusters.ssh.kits import Kits, copied
-from splitbrain.harness.errors import LostError, SetupError, UsageError
-from splitbrain.harness.plane import Mechanism
-from splitbrain.harness.planes.agent import AgentPlane
-from splitbrain.harness.planes.disks import OWN_VOLUME
-from splitbrain.harness.planes.fleet import AgentFleet
-from splitbrain.harness.planes.fleet_links import SHARED
-from splitbrain.harness.target import Node, Service, Target
+from splitbrain.harness.clusters.ssh.bundles import Bundles, without_python
+from splitbrain.harness.core.errors import LostError, SetupError, UsageError
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.clusters.backends.fleet import AgentFleet
+from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
+from splitbrain.harness.core.protocols.target import Node, Service, Target
 
 T = TypeVar("T")
 THREADS = 32
-LISTEN_S = 5.0
-NODE_MARK, RUN_MARK = "SPLITBRAIN_NODE", "SPLITBRAIN_RUN"
+EXEC_GRACE_S = 5.0
+NODE_ENV_VAR, RUN_ENV_VAR = "SPLITBRAIN_NODE", "SPLITBRAIN_RUN"
 
 
 class SshCluster:
@@ -53,7 +53,7 @@ class SshCluster:
 
     name: ClassVar[str] = "ssh"
     keeps: ClassVar[bool] = False
-    links: Links | None = None
+    links: LinkController | None = None
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.options, self.run_id = spec, spec.options, spec.run_id
@@ -70,8 +70,8 @@ class SshCluster:
         self._disks: dict[str, HostDisk] = {}  # separate disks for nodes, if the run needs them
         self.plane = AgentPlane(self, spec.emit, spec.say)
         self._pool = ThreadPoolExecutor(THREADS, "ssh")
-        self._forwards: dict[tuple[str, int], Forward] = {}
-        self._bundles = Kits(directory_of(spec.run_id), spec.say)
+        self._forwards: dict[tuple[str, int], PortForward] = {}
+        self._bundles = Bundles(run_directory(spec.run_id), spec.say)
         self._copied: set[str] = set()  # folders of the bundles already copied to the hosts
         self._copying = asyncio.Lock()
         self._versions = NodeVersions(spec.target)
@@ -94,7 +94,7 @@ class SshCluster:
         """Fetch the programs into the local cache; a run copies them to the hosts."""
         recipe = target.recipe()
         if recipe is not None:
-            local_programs(copied(recipe), offline, say, here=False)
+            local_programs(without_python(recipe), offline, say, here=False)
 
     @classmethod
     def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
@@ -118,7 +118,7 @@ class SshCluster:
                 "nothing was started",
                 "give each host's own: --ssh-hosts h1=ADDRESS,h2=ADDRESS",
             )
-        if self.spec.needs & OWN_VOLUME:
+        if self.spec.needs & EFFECTS_NEEDING_VOLUME:
             disks = await asyncio.gather(*(self._in_thread(HostDisk, host, self.run_id, name) for name, host in self._hosts.items()))
             self._disks = dict(zip(self._hosts, disks, strict=True))
         # Copy other versions now, so that a later start need not wait for them.
@@ -149,7 +149,7 @@ class SshCluster:
 
     async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
         """Send SIGTERM to the services, and return the nodes that had to be killed after `limit_s`."""
-        within = limit_s + ANSWER_S
+        within = limit_s + REPLY_TIMEOUT_S
         requests = (self._in_thread(partial(self._hosts[name].request, "stop", within, limit_s=limit_s)) for name in nodes)
         answers = await asyncio.gather(*requests)
         return [name for name, answer in zip(nodes, answers, strict=True) if answer["late"]]
@@ -159,10 +159,10 @@ class SshCluster:
         found = await self._in_thread(self._hosts[node].request, "status")
         return Status(found["running"], found["pids"], found["code"])
 
-    async def place(self, node: str) -> Place:
+    async def place(self, node: str) -> NodeLocation:
         """Return the node's current processes, and those addresses of its host that no other host has."""
         found = await self._in_thread(self._hosts[node].request, "status")
-        place = Place(found["pids"], "", self.addresses(node), data=self._data(node))
+        place = NodeLocation(found["pids"], "", self.addresses(node), data=self._data(node))
         disk = self._disks.get(node)
         return place if disk is None or not disk.device else place._replace(disk=disk.mount, device=disk.device)
 
@@ -174,15 +174,15 @@ class SshCluster:
         others = {address for name, host in self._hosts.items() if name != node for address in host.addresses}
         host = self._hosts[node]
         own = [(node, address) for address in host.addresses if address != host.address and address not in others]
-        return [(SHARED, host.address), *own]
+        return [(PEER_NETWORK, host.address), *own]
 
-    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = NOTHING) -> Completed:
+    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
         """Run a command on the node's host as the ssh user. It is killed on cancellation, and on a timeout, which gives code 124."""
         host, name = self._hosts[node], secrets.token_hex(4)
-        node_env = {**self._bundles.of(self.runs(node)).env, **env, RUN_MARK: self.run_id, NODE_MARK: node}
-        request = {"name": name, "argv": held(argv), "env": node_env, "cwd": self._data(node), "timeout_s": timeout_s}
+        node_env = {**self._bundles.of(self.runs(node)).env, **env, RUN_ENV_VAR: self.run_id, NODE_ENV_VAR: node}
+        request = {"name": name, "argv": wrap_kill_on_eof(argv), "env": node_env, "cwd": self._data(node), "timeout_s": timeout_s}
         try:
-            found = await self._in_thread(lambda: host.request("exec", timeout_s + LISTEN_S, **request))
+            found = await self._in_thread(lambda: host.request("exec", timeout_s + EXEC_GRACE_S, **request))
         except asyncio.CancelledError:
             await self._in_thread(lambda: host.request("end_exec", name=name))
             raise
@@ -242,7 +242,7 @@ class SshCluster:
 
     def offers(self) -> Sequence[Mechanism]:
         """Return the available version and membership changes."""
-        return offers(self.spec.target, False, "another program on the same data", self._bundles.is_prepared)
+        return version_mechanisms(self.spec.target, False, "another program on the same data", self._bundles.is_prepared)
 
     def agent_argv(self) -> Sequence[str]:
         """Return no command: `agent_link` has one for each host."""
@@ -274,7 +274,7 @@ class SshCluster:
         """Return the fault agents: one for each host, each with its own ssh connection."""
         hosts = self._hosts
         inside = {name for name, disk in self._disks.items() if disk.device}
-        argv = {name: ssh_pipe.argv(host.host, self.spec.ssh, host.agent_command(name in inside)) for name, host in hosts.items()}
+        argv = {name: ssh_pipe.pipe_argv(host.host, self.spec.ssh, host.agent_command(name in inside)) for name, host in hosts.items()}
         return AgentFleet(list(hosts), argv.__getitem__, lambda name: hosts[name].facts.connection)
 
     def _host_callbacks(self, name: str) -> tuple[Callable[[int, bool, str], None], Callable[[str], None]]:
@@ -299,8 +299,8 @@ class SshCluster:
     def _start(self, node: Node) -> None:
         target = self.runs(node.name)
         bundle = self._bundles.of(target)
-        service: Service = target.service(node, other_site(self, bundle.program, bundle.file))
-        host, node_env = self._hosts[node.name], {RUN_MARK: self.run_id, NODE_MARK: node.name}
+        service: Service = target.service(node, site_for_version(self, bundle.program, bundle.file))
+        host, node_env = self._hosts[node.name], {RUN_ENV_VAR: self.run_id, NODE_ENV_VAR: node.name}
         argv = [host.facts.python if word == "python3" else word for word in service.argv]
         fields: dict[str, Any] = {
             "argv": argv,
@@ -311,7 +311,7 @@ class SshCluster:
         with self._node_locks[node.name]:
             try:
                 host.request("start", data=self.data(node), conf=self.conf(node), **fields)
-            except KeeperRefused as error:
+            except SupervisorError as error:
                 problem = f"{node.name} could not be started on {host.host}: {error}"
                 raise SetupError(problem, "the other nodes are ended", f"check whether {service.argv[0]} runs there by hand") from error
 
@@ -321,7 +321,7 @@ class SshCluster:
         closed = await asyncio.gather(*(self._is_unreachable(node, port) for node in self.nodes for port in ports))
         for (node, port), is_closed in zip([(node, port) for node in self.nodes for port in ports], closed, strict=True):
             if is_closed:
-                self._forwards[node.name, port] = Forward(self._hosts[node.name].connection.transport, self.address(node), port)
+                self._forwards[node.name, port] = PortForward(self._hosts[node.name].connection.transport, self.address(node), port)
         self.spec.emit("endpoints", {node.name: self._describe_route(node) for node in self.nodes})
         if self._forwards:
             names = sorted({name for name, _ in self._forwards})
@@ -332,7 +332,7 @@ class SshCluster:
 
     async def _is_unreachable(self, node: Node, port: int) -> bool:
         """Return True if the port does not answer from here. A refusal counts as reachable: the service is still starting."""
-        return await reach(self.address(node), port) == "silent"
+        return await try_connect(self.address(node), port) == "silent"
 
     def _describe_route(self, node: Node) -> str:
         ports = sorted(set(self.spec.target.ports.values()))
@@ -345,7 +345,7 @@ class SshCluster:
     async def _file_operation(self, node: str, step: Callable[[], T]) -> T:
         try:
             return await self._in_thread(step)
-        except KeeperRefused as error:
+        except SupervisorError as error:
             raise (FileNotFoundError if error.missing else OSError)(f"{node}: {error}") from error
 
     async def _for_each_host(self, step: Callable[[NodeHost], Any], names: Sequence[str] | Mapping[str, Any]) -> None:

@@ -24,22 +24,22 @@ from typing import NamedTuple
 
 import paramiko
 
-from splitbrain.harness.cluster import Ssh
+from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh.hosts import Host
-from splitbrain.harness.errors import UsageError
+from splitbrain.harness.core.errors import UsageError
 
-ANSWER_S = 20.0  # long, because the user's `Match exec` may be slow
-SYSTEM = "/etc/ssh/ssh_config"
-GLOBAL_KNOWN = "/etc/ssh/ssh_known_hosts /etc/ssh/ssh_known_hosts2"
+SSH_QUERY_TIMEOUT_S = 20.0  # long, because the user's `Match exec` may be slow
+SYSTEM_CONFIG = "/etc/ssh/ssh_config"
+GLOBAL_KNOWN_HOSTS = "/etc/ssh/ssh_known_hosts /etc/ssh/ssh_known_hosts2"
 DEFAULT_KEYS = ("id_rsa", "id_ecdsa", "id_ecdsa_sk", "id_ed25519", "id_ed25519_sk")
 METHODS = "gssapi-with-mic,hostbased,publickey,keyboard-interactive,password"
 CA_ALGORITHMS = "ssh-ed25519,ecdsa-sha2-nistp256,ecdsa-sha2-nistp384,ecdsa-sha2-nistp521,rsa-sha2-512,rsa-sha2-256"
 _TOKEN = re.compile(r"%([%A-Za-z])|\$\{(\w+)\}")
-_UNREAD = re.compile(r"\s*(include\b|match\b.*\b(?:exec|tagged|command|version|localnetwork|sessiontype)\b)", re.IGNORECASE)
+_UNSUPPORTED_LINE = re.compile(r"\s*(include\b|match\b.*\b(?:exec|tagged|command|version|localnetwork|sessiontype)\b)", re.IGNORECASE)
 
 _USER = re.compile(r"""(?!-)[^\s\\'"`;&<>|(){}]+(?:\\[^\s\\'"`;&<>|(){}]+)?""")  # as strict as ssh: the name may end up in a ProxyCommand
 
-Found = dict[str, list[str]]  # by the option's name in lower case, like `ssh -G`
+RawOptions = dict[str, list[str]]  # by the option's name in lower case, like `ssh -G`
 
 
 class Settings(NamedTuple):
@@ -71,34 +71,34 @@ class Settings(NamedTuple):
     unread: str  # a remark on config that was skipped because the ssh program is missing
 
 
-def settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
+def read_settings(host: Host, ssh: Ssh, jumps: int = 0) -> Settings:
     """Return ssh's settings for a host, overridden by the `--ssh-…` options. Raise UsageError for a configuration that ssh rejects."""
     user = host.user or ssh.user
     if user and not _USER.fullmatch(user):
         raise UsageError(f"{user!r} is not a user name", way_out="give a user of the hosts")
-    found, unread = _asked(host, user), ""
+    found, unread = _query_ssh(host, user), ""
     if found is None:
-        found, unread = _read(host, user), _unread()
+        found, unread = _parse_with_paramiko(host, user), _unsupported_line_note()
     return _Reader(host, found).settings(ssh, jumps, unread)
 
 
-def home() -> Path:
+def ssh_home() -> Path:
     """Return the folder that holds the user's `.ssh`: HOME, or the home in the passwd file if only that has one."""
     from_env, passwd = Path(os.path.expanduser("~")), _passwd_home()
     return passwd if passwd and not os.path.isdir(from_env / ".ssh") and os.path.isdir(passwd / ".ssh") else from_env
 
 
-def _own_name() -> str:
+def _local_user() -> str:
     try:
         return getpass.getuser()
     except (KeyError, OSError):  # OSError from Python 3.13 on
         raise UsageError(f"the user {os.getuid()} has no name here", way_out="export USER=NAME") from None
 
 
-def own_config() -> str:
+def config_file_override() -> str:
     """Return the argument for `ssh -F` if HOME differs from the home that ssh uses, or else ""."""
-    file = home() / ".ssh" / "config"
-    return str(file) if home() != _passwd_home() and os.path.exists(file) else ""
+    file = ssh_home() / ".ssh" / "config"
+    return str(file) if ssh_home() != _passwd_home() and os.path.exists(file) else ""
 
 
 def _passwd_home() -> Path | None:
@@ -108,13 +108,13 @@ def _passwd_home() -> Path | None:
         return None  # a user without a passwd entry in a container: ssh does not start
 
 
-def _asked(host: Host, user: str) -> Found | None:
+def _query_ssh(host: Host, user: str) -> RawOptions | None:
     """Return the parsed output of `ssh -G`, or None if the program is missing or does not work."""
     program = shutil.which("ssh")
     if program is None:
         return None
     argv = [program, "-G", *(["-l", user] if user else []), *(["-p", str(host.port)] if host.port else [])]
-    home_folder, temporary_config = home(), ""
+    home_folder, temporary_config = ssh_home(), ""
     try:
         with contextlib.ExitStack() as until_read:
             if home_folder != _passwd_home():  # ssh would read the files of another home, so it gets them explicitly
@@ -125,12 +125,12 @@ def _asked(host: Host, user: str) -> Found | None:
                 argv += ["-F", temporary_config]
             done = _run([*argv, "--", host.name])
     except subprocess.TimeoutExpired:
-        problem = f"`ssh -G {host.name}` did not answer within {ANSWER_S:g} s"
+        problem = f"`ssh -G {host.name}` did not answer within {SSH_QUERY_TIMEOUT_S:g} s"
         raise UsageError(problem, way_out="is there a `Match exec` in your ssh configuration that waits?") from None
     except OSError:
         return None
     if done.returncode == 0:
-        found: Found = {}
+        found: RawOptions = {}
         for line in done.stdout.splitlines():
             name, _, value = line.partition(" ")
             found.setdefault(name.lower(), []).append(value)
@@ -144,7 +144,7 @@ def _asked(host: Host, user: str) -> Found | None:
 
 def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
     quiet = subprocess.DEVNULL
-    return subprocess.run(argv, stdin=quiet, capture_output=True, text=True, errors="surrogateescape", timeout=ANSWER_S, check=False)
+    return subprocess.run(argv, stdin=quiet, capture_output=True, text=True, errors="surrogateescape", timeout=SSH_QUERY_TIMEOUT_S, check=False)
 
 
 def _config_text(home_folder: Path) -> str:
@@ -154,14 +154,14 @@ def _config_text(home_folder: Path) -> str:
     except OSError:
         own = ""
     known = " ".join(f'"{home_folder}/.ssh/{name}"' for name in ("known_hosts", "known_hosts2"))
-    system = f"Include {SYSTEM}\nMatch all\n" if os.path.exists(SYSTEM) else ""
+    system = f"Include {SYSTEM_CONFIG}\nMatch all\n" if os.path.exists(SYSTEM_CONFIG) else ""
     return f"{own}\nMatch all\n{system}UserKnownHostsFile {known}\n"
 
 
-def _read(host: Host, user: str) -> Found:
+def _parse_with_paramiko(host: Host, user: str) -> RawOptions:
     """Parse the user's config with paramiko."""
-    path = home() / ".ssh" / "config"
-    _own_name()  # paramiko needs it too
+    path = ssh_home() / ".ssh" / "config"
+    _local_user()  # paramiko needs it too
     try:
         config = paramiko.SSHConfig.from_path(str(path)) if os.path.isfile(path) else paramiko.SSHConfig()
         raw = dict(config.lookup(host.name))
@@ -174,15 +174,15 @@ def _read(host: Host, user: str) -> Found:
     return found
 
 
-def _unread() -> str:
+def _unsupported_line_note() -> str:
     """Return a remark about the first config line that paramiko ignores, or "" if there is none."""
-    path = home() / ".ssh" / "config"
+    path = ssh_home() / ".ssh" / "config"
     try:
         lines = path.read_text(errors="replace").splitlines()
     except OSError:
         return ""
     for number, line in enumerate(lines, 1):
-        if _UNREAD.match(line):
+        if _UNSUPPORTED_LINE.match(line):
             return f"line {number} of {path} ({line.strip()}) is read only by the ssh program, which is missing here or does not run"
     return ""
 
@@ -190,13 +190,13 @@ def _unread() -> str:
 class _Reader:
     """Builds `Settings` from the raw option values."""
 
-    def __init__(self, host: Host, found: Found) -> None:
-        self._options, self._home, self._passwd = found, home(), _passwd_home()
+    def __init__(self, host: Host, found: RawOptions) -> None:
+        self._options, self._home, self._passwd = found, ssh_home(), _passwd_home()
         self.hostname = self._value("hostname", host.name)
         self.port = host.port or self._port()
-        self.user = self._value("user") or _own_name()
+        self.user = self._value("user") or _local_user()
         self._alias = self._value("hostkeyalias").lower()
-        own, local = _own_name(), socket.gethostname()
+        own, local = _local_user(), socket.gethostname()
         self._tokens = {
             "%": "%",
             "d": str(self._home),
@@ -235,7 +235,7 @@ class _Reader:
             connect_s=float(connect) if connect.isdigit() else 0.0,
             alias=self._alias,
             record=own[0] if own else None,
-            known=[*own, *self._paths("globalknownhostsfile", GLOBAL_KNOWN)],
+            known=[*own, *self._paths("globalknownhostsfile", GLOBAL_KNOWN_HOSTS)],
             known_command=self._expanded(self._value("knownhostscommand")),
             revoked=self._paths("revokedhostkeys"),
             strict=self._strict(),

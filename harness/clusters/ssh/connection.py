@@ -18,19 +18,19 @@ from typing import Any
 
 import paramiko
 
-from splitbrain.harness.cluster import Completed, Ssh
-from splitbrain.harness.clusters.ssh import known as ssh_known
-from splitbrain.harness.clusters.ssh.config import Settings, own_config, settings
-from splitbrain.harness.clusters.ssh.dial import CONNECT_S, Program, dial, passed_socket
-from splitbrain.harness.clusters.ssh.hosts import Host, parse_host, secret
-from splitbrain.harness.clusters.ssh.login import Login, NotLetIn, Transport, shown
-from splitbrain.harness.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.cluster import Completed, Ssh
+from splitbrain.harness.clusters.ssh import known_hosts as ssh_known
+from splitbrain.harness.clusters.ssh.config import Settings, config_file_override, read_settings
+from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S, ProxyCommand, dial, receive_proxy_socket
+from splitbrain.harness.clusters.ssh.hosts import Host, parse_host, read_password
+from splitbrain.harness.clusters.ssh.login import Login, LoginFailed, Transport, describe_keys
+from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 
-AUTH_S = 20.0
+AUTH_TIMEOUT_S = 20.0
 KEEPALIVE_S = 3
 MAX_JUMPS = 8
-TROUBLE = (paramiko.SSHException, OSError, EOFError)
-NOTHING = "nothing was started"
+SSH_ERRORS = (paramiko.SSHException, OSError, EOFError)
+NOTHING_STARTED = "nothing was started"
 
 logging.getLogger("paramiko").setLevel(logging.CRITICAL)  # our message has the same information
 
@@ -44,10 +44,10 @@ class Connection:
     def __init__(self, host: Host, ssh: Ssh, jumps: int = 0) -> None:
         self.host, self.accepted = host, ""
         self._ssh, self._jumps = ssh, jumps
-        password = secret(ssh.password)
+        password = read_password(ssh.password)
         if ssh.key and not any(os.path.isfile(os.path.expanduser(f"{ssh.key}{end}")) for end in ("", ".pub")):
             raise UsageError(f"--ssh-key {ssh.key} is not a file", way_out="give the path of a private key")
-        self._settings: Settings = settings(host, ssh, jumps)
+        self._settings: Settings = read_settings(host, ssh, jumps)
         self.hostname, self.port, self.user = self._settings.hostname, self._settings.port, self._settings.user
         self._jump: Connection | None = None
         self._socket: Any = None
@@ -69,27 +69,27 @@ class Connection:
         """Return a socket to the host's sshd: direct, through a jump host, or through the configured ProxyCommand."""
         if (jump := self._settings.jump) and not self._is_jump_host(jump):
             if self._jumps >= MAX_JUMPS:
-                raise SetupError(f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING, "is there a loop in ~/.ssh/config?")
+                raise SetupError(f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING_STARTED, "is there a loop in ~/.ssh/config?")
             return self._open_via_jump(jump)
         try:
             if command := self._settings.command:
-                return passed_socket(command) if self._settings.pass_socket else Program(command)
+                return receive_proxy_socket(command) if self._settings.pass_socket else ProxyCommand(command)
             return dial(self._settings)
         except SetupError as error:
             if error.way_out:
                 raise
             raise self._connection_error(f"{self.host}: {error.seen}") from error
         except OSError as error:
-            raise self._connection_error(f"the ProxyCommand of {self.host} does not work: {_words(error)}") from error
+            raise self._connection_error(f"the ProxyCommand of {self.host} does not work: {_describe_ssh_error(error)}") from error
 
     def _is_jump_host(self, jump: str) -> bool:
         """Return True if this host is the jump host itself, and so needs no jump."""
-        via = _parsed(jump.rpartition(",")[2])
+        via = _parse_jump_host(jump.rpartition(",")[2])
         return via.name == self.host.name and (via.port or self.port) == self.port
 
     def _open_via_jump(self, jump: str) -> Any:
         first, _, last = jump.rpartition(",")
-        via = _parsed(last)
+        via = _parse_jump_host(last)
         own = self._ssh
         refused: SplitbrainError | None = None
         for user in [via.user] if via.user else dict.fromkeys(["", own.user]):  # first as ssh would, then as --ssh-user
@@ -97,39 +97,39 @@ class Connection:
                 jump_options = Ssh(own.hosts, "", own.key, first, own.password, own.accept_new)
                 self._jump = Connection(via._replace(user=user), jump_options, self._jumps + 1)
                 break
-            except _Refused as error:
+            except _LoginRefused as error:
                 refused = refused or error
         if self._jump is None:
             assert refused is not None
             raise refused
         try:
-            return self._jump.transport.open_channel("direct-tcpip", (self.hostname, self.port), ("127.0.0.1", 0), timeout=CONNECT_S)
-        except TROUBLE as error:
-            raise self._connection_error(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_words(error)}") from error
+            return self._jump.transport.open_channel("direct-tcpip", (self.hostname, self.port), ("127.0.0.1", 0), timeout=CONNECT_TIMEOUT_S)
+        except SSH_ERRORS as error:
+            raise self._connection_error(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_describe_ssh_error(error)}") from error
 
     def _handshake(self, keys: ssh_known.HostKeys, password: str | None) -> None:
         """Check the host's key, then log in. No credentials are sent before the key is checked."""
         try:
             self.transport = Transport(self._socket, keys.algorithms())
-            self.transport.banner_timeout = self._settings.connect_s or CONNECT_S
-            self.transport.handshake_timeout = AUTH_S
-            self.transport.auth_timeout = AUTH_S
+            self.transport.banner_timeout = self._settings.connect_s or CONNECT_TIMEOUT_S
+            self.transport.handshake_timeout = AUTH_TIMEOUT_S
+            self.transport.auth_timeout = AUTH_TIMEOUT_S
             self.transport.start_client()  # has two timeouts: for the first line, and for the key exchange
-            trusted = keys.check(ssh_known.seen(self.transport.get_remote_server_key()), self._is_local())
+            trusted = keys.check(ssh_known.presented_key(self.transport.get_remote_server_key()), self._is_local())
             Login(self.transport, self._settings, password if trusted else None, password).run()
             self.transport.set_keepalive(KEEPALIVE_S)
-        except NotLetIn as error:
+        except LoginFailed as error:
             raise self._login_error(error, password) from error
         except paramiko.ssh_exception.IncompatiblePeer as error:
             hint = "let its sshd_config allow more, such as: Ciphers +aes256-ctr, MACs +hmac-sha2-256, KexAlgorithms +curve25519-sha256"
-            raise SetupError(f"{self.host} has no ssh algorithm that Splitbrain supports: {_words(error)}", NOTHING, hint) from error
-        except (*TROUBLE, ValueError) as error:
+            raise SetupError(f"{self.host} has no ssh algorithm that Splitbrain supports: {_describe_ssh_error(error)}", NOTHING_STARTED, hint) from error
+        except (*SSH_ERRORS, ValueError) as error:
             proxy_note = (
                 f" (its ProxyCommand says: {message})"
-                if isinstance(self._socket, Program) and (message := self._socket.error_output)
+                if isinstance(self._socket, ProxyCommand) and (message := self._socket.error_output)
                 else ""
             )
-            raise self._connection_error(f"no ssh connection to {self.host}: {_words(error)}{proxy_note}") from error
+            raise self._connection_error(f"no ssh connection to {self.host}: {_describe_ssh_error(error)}{proxy_note}") from error
 
     def _is_local(self) -> bool:
         """Return True if the host is known to be this machine. Behind a proxy or jump host that is unknown."""
@@ -137,8 +137,8 @@ class Connection:
             return False
         return ipaddress.ip_address(self._socket.getpeername()[0].partition("%")[0]).is_loopback
 
-    def _login_error(self, error: NotLetIn, password: str | None) -> SplitbrainError:
-        problem = f"{self.user} cannot log in to {self.hostname} with any of these keys: {shown(error.tried)}"
+    def _login_error(self, error: LoginFailed, password: str | None) -> SplitbrainError:
+        problem = f"{self.user} cannot log in to {self.hostname} with any of these keys: {describe_keys(error.tried)}"
         problem += ", nor with the password" if password else ""
         problem += "".join(f"; {each}" for each in dict.fromkeys(error.locked))
         hints = [f"check whether this works: {self.equivalent_command()}", "give --ssh-user, --ssh-key FILE or --ssh-password env:NAME"]
@@ -153,14 +153,14 @@ class Connection:
             hints.insert(0, "ssh-add the key, or give --ssh-password env:NAME with its passphrase")
         elif any("only the ssh agent" in each for each in error.locked):
             hints.insert(0, "ssh-add the key")
-        return _Refused(problem, NOTHING, "; ".join(hints))
+        return _LoginRefused(problem, NOTHING_STARTED, "; ".join(hints))
 
     def _connection_error(self, problem: str) -> SplitbrainError:
-        return SetupError(problem, NOTHING, f"see whether this works: {self.equivalent_command()}")
+        return SetupError(problem, NOTHING_STARTED, f"see whether this works: {self.equivalent_command()}")
 
     def equivalent_command(self) -> str:
         """Return the equivalent ssh command, for the user to try."""
-        options = {"-F": own_config(), "-i": self._ssh.key, "-J": self._ssh.jump, "-p": str(self.port)}
+        options = {"-F": config_file_override(), "-i": self._ssh.key, "-J": self._ssh.jump, "-p": str(self.port)}
         words = [word for option, value in options.items() if value for word in (option, value)]
         return shlex.join(["ssh", *words, f"{self.user}@{self.host.name}", "true"])
 
@@ -171,7 +171,7 @@ class Connection:
 
     def channel(self, argv: Sequence[str]) -> Any:
         """Start a command and return its channel. paramiko's exceptions and OSError propagate."""
-        session = self.transport.open_session(timeout=CONNECT_S)
+        session = self.transport.open_session(timeout=CONNECT_TIMEOUT_S)
         session.exec_command(shlex.join(argv))
         return session
 
@@ -179,10 +179,10 @@ class Connection:
         """Run a command and wait for it; a timeout gives exit code 124. Raise SetupError if the connection breaks."""
         try:
             with contextlib.closing(self.channel(argv)) as channel:
-                return _finish(channel, stdin, timeout_s)
-        except TROUBLE as error:
+                return _collect_output(channel, stdin, timeout_s)
+        except SSH_ERRORS as error:
             raise SetupError(
-                f"the connection to {self.host} broke: {_words(error)}", "", f"see whether this works: {self.equivalent_command()}"
+                f"the connection to {self.host} broke: {_describe_ssh_error(error)}", "", f"see whether this works: {self.equivalent_command()}"
             ) from error
 
     def close(self) -> None:
@@ -195,7 +195,7 @@ class Connection:
             self._jump.close()
 
 
-def _finish(channel: Any, stdin: bytes, timeout_s: float) -> Completed:
+def _collect_output(channel: Any, stdin: bytes, timeout_s: float) -> Completed:
     deadline = time.monotonic() + timeout_s
     out, err = b"", b""
     channel.settimeout(timeout_s)
@@ -221,21 +221,21 @@ def _finish(channel: Any, stdin: bytes, timeout_s: float) -> Completed:
     return Completed(channel.recv_exit_status(), out.decode(errors="replace"), err.decode(errors="replace"))
 
 
-class _Refused(SetupError):
+class _LoginRefused(SetupError):
     """Raised if the host is reachable but refuses the login."""
 
 
-def _parsed(jump: str) -> Host:
+def _parse_jump_host(jump: str) -> Host:
     return parse_host(jump.strip().removeprefix("ssh://").rstrip("/"))
 
 
-def _words(error: BaseException) -> str:
+def _describe_ssh_error(error: BaseException) -> str:
     message = " ".join(str(error).split())[:300]
     if "SSH protocol banner" in message:  # paramiko's message if the other side does not answer like an sshd
         return "the server there is not an sshd (or has too many connections)"
     return "it disconnected" if isinstance(error, EOFError | ConnectionResetError) else message or type(error).__name__
 
 
-def reason(error: BaseException) -> str:
+def ssh_error_reason(error: BaseException) -> str:
     """Return the reason for an error as text."""
-    return error.seen if isinstance(error, SplitbrainError) else _words(error)
+    return error.seen if isinstance(error, SplitbrainError) else _describe_ssh_error(error)

@@ -15,16 +15,16 @@ import threading
 from collections import deque
 
 from splitbrain.harness.clusters.ssh.config import Settings
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 
-CONNECT_S = 10.0
-DEAD_S = 10.0  # the connection ends if sent data is not acknowledged for so long
-END_S = 2.0
+CONNECT_TIMEOUT_S = 10.0
+UNACKED_TIMEOUT_S = 10.0  # the connection ends if sent data is not acknowledged for so long
+EXIT_TIMEOUT_S = 2.0
 
 
 def dial(settings: Settings) -> socket.socket:
     """Connect to the host directly. A failed connection raises SetupError without a hint, because the caller knows what to suggest."""
-    destination, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_S
+    destination, limit = (settings.hostname, settings.port), settings.connect_s or CONNECT_TIMEOUT_S
     try:
         found = socket.getaddrinfo(*destination, settings.family, socket.SOCK_STREAM)
     except (socket.gaierror, UnicodeError) as error:
@@ -44,13 +44,13 @@ def dial(settings: Settings) -> socket.socket:
             continue
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if hasattr(socket, "TCP_USER_TIMEOUT"):
-            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_S * 1e3))
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(UNACKED_TIMEOUT_S * 1e3))
         return sock
     why = "did not answer" if isinstance(last, TimeoutError) else ((last and last.strerror) or str(last)).lower()
     raise SetupError(f"{settings.hostname} port {settings.port}: {why}")
 
 
-class Program:
+class ProxyCommand:
     """A ProxyCommand with the socket interface that paramiko needs."""
 
     def __init__(self, command: str) -> None:
@@ -76,8 +76,8 @@ class Program:
     def error_output(self) -> str:
         """The command's last error output. Reading this waits briefly for the command to exit."""
         with contextlib.suppress(subprocess.TimeoutExpired):
-            self._process.wait(END_S)
-            self._stderr_thread.join(END_S)
+            self._process.wait(EXIT_TIMEOUT_S)
+            self._stderr_thread.join(EXIT_TIMEOUT_S)
         return "; ".join(line for line in self._stderr_lines if line)
 
     def settimeout(self, limit: float | None) -> None:
@@ -99,7 +99,7 @@ class Program:
         if self._process.poll() is None:
             self._process.terminate()
             with contextlib.suppress(subprocess.TimeoutExpired):
-                self._process.wait(END_S)
+                self._process.wait(EXIT_TIMEOUT_S)
         if self._process.poll() is None:
             self._process.kill()
 
@@ -108,7 +108,7 @@ class Program:
         return self._process.poll() is not None
 
 
-def passed_socket(command: str) -> socket.socket:
+def receive_proxy_socket(command: str) -> socket.socket:
     """Run the command and return the connection that it opens and passes back (ProxyUseFdpass)."""
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_STREAM)
     shell = os.environ.get("SHELL") or "/bin/sh"
@@ -117,9 +117,9 @@ def passed_socket(command: str) -> socket.socket:
             [shell, "-c", f"exec {command}"], stdin=theirs.fileno(), stdout=theirs.fileno(), stderr=subprocess.DEVNULL
         )
         theirs.close()
-        ours.settimeout(CONNECT_S)
+        ours.settimeout(CONNECT_TIMEOUT_S)
         _, fds, _, _ = socket.recv_fds(ours, 1, 1)
-        process.wait(END_S)
+        process.wait(EXIT_TIMEOUT_S)
     if not fds:
         raise OSError("the ProxyCommand passed no connection")
     return socket.socket(fileno=fds[0])

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.ssh.host import KeeperRefused, NodeHost
+from splitbrain.harness.clusters.ssh.host import SupervisorError, NodeHost
 
 
 class HostDisk:
@@ -21,12 +21,12 @@ class HostDisk:
         self.volume: dict[str, Any]
         try:
             done = host.request("disk", arguments=volumes.make_arguments(run_id, places, autoclear=True, alone=True), mount=self.mount)
-            self.volume = volumes.answer(done["code"], done["out"], done["err"])
-        except KeeperRefused as error:
-            self.volume = volumes.answer(1, "", str(error))
+            self.volume = volumes.parse_volume_report(done["code"], done["out"], done["err"])
+        except SupervisorError as error:
+            self.volume = volumes.parse_volume_report(1, "", str(error))
         self.device = str(self.volume.get("devices", {}).get(node, ""))
 
     @property
     def data(self) -> str:
         """The node's data folder on it."""
-        return f"{self.mount}/{volumes.FOLDER}"
+        return f"{self.mount}/{volumes.DATA_FOLDER}"

@@ -11,18 +11,18 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from splitbrain.harness.clusters.ssh.connection import Connection
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.core.errors import SetupError
 
-MARK = "splitbrain-fact"  # prefixes each line, because a login shell may print a greeting
-OLDEST = (3, 9)
-LOOK = f"""
-say() {{ printf '{MARK} %s\\n' "$*"; }}
+LINE_PREFIX = "splitbrain-fact"  # prefixes each line, because a login shell may print a greeting
+MIN_PYTHON = (3, 9)
+FACTS_SCRIPT = f"""
+say() {{ printf '{LINE_PREFIX} %s\\n' "$*"; }}
 say connection "$SSH_CONNECTION"
 say machine "$(uname -m)"
 say kernel "$(uname -sr)"
 say user "$(id -un)" "$(id -u)"
 python=$(command -v python3) && say python "$python"
-[ -n "$python" ] && "$python" -c 'import sys; print("{MARK} version %d.%d" % sys.version_info[:2])'
+[ -n "$python" ] && "$python" -c 'import sys; print("{LINE_PREFIX} version %d.%d" % sys.version_info[:2])'
 for tool in nft tc systemd-detect-virt; do PATH="$PATH:/usr/sbin:/sbin" command -v "$tool" >/dev/null && say has "$tool"; done
 systemd-detect-virt --container --quiet 2>/dev/null && say container "$(systemd-detect-virt --container)"
 {{ [ -e /.dockerenv ] || [ -e /run/.containerenv ]; }} && say container "a marker file"
@@ -30,7 +30,7 @@ exit 0
 """
 
 
-class Facts(NamedTuple):
+class HostFacts(NamedTuple):
     """What the script found on a host.
 
     `connection` is (client address, port, server address, port) as the host sees them, and `has` lists the optional tools that it has.
@@ -48,13 +48,13 @@ class Facts(NamedTuple):
     sudo: str  # why root is not available; "" if it is
 
 
-def look(connection: Connection) -> Facts:
+def gather_facts(connection: Connection) -> HostFacts:
     """Run the script on the host and return its findings. Raise SetupError if it does not run."""
-    done = connection.run(["sh", "-c", LOOK])
+    done = connection.run(["sh", "-c", FACTS_SCRIPT])
     values: dict[str, list[str]] = {}
     for line in done.stdout.splitlines():
         mark, _, rest = line.partition(" ")
-        if mark == MARK:
+        if mark == LINE_PREFIX:
             what, _, value = rest.partition(" ")
             values.setdefault(what, []).append(value.strip())
     if "machine" not in values:
@@ -63,7 +63,7 @@ def look(connection: Connection) -> Facts:
         raise SetupError(problem, "nothing was started", f"check whether this works: {connection.equivalent_command()}")
     user, _, uid = values.get("user", [""])[0].rpartition(" ")
     root = uid == "0"
-    return Facts(
+    return HostFacts(
         connection=values.get("connection", [""])[0].split(),
         machine=values["machine"][0],
         kernel=values.get("kernel", ["?"])[0],
@@ -73,31 +73,31 @@ def look(connection: Connection) -> Facts:
         version=_version(values),
         has=frozenset(values.get("has", ())),
         container=values.get("container", [""])[0],
-        sudo="" if root else _no_sudo(connection),
+        sudo="" if root else _sudo_problem(connection),
     )
 
 
-def need(connection: Connection, facts: Facts) -> None:
+def require_prerequisites(connection: Connection, facts: HostFacts) -> None:
     """Raise SetupError for the first requirement of a run that the host does not meet."""
     host = connection.host
     if not facts.python:
         raise SetupError(f"{host} has no python3", "nothing was started", "install it there; its standard library is enough")
-    if facts.version < OLDEST:
+    if facts.version < MIN_PYTHON:
         shown = ".".join(map(str, facts.version)) or "unknown"
         raise SetupError(f"the python3 of {host} is {shown}", "nothing was started", "install Python 3.9 or newer there")
     if facts.sudo:
-        raise SetupError(f"{facts.user} is not root on {host}, and {facts.sudo}", "nothing was started", sudo_way_out(facts))
+        raise SetupError(f"{facts.user} is not root on {host}, and {facts.sudo}", "nothing was started", sudo_hint(facts))
     if len(facts.connection) != 4:
         problem = f"{host} does not show the addresses of our connection (SSH_CONNECTION is {' '.join(facts.connection)!r})"
         raise SetupError(problem, "nothing was started", "connect to its sshd directly, not through a wrapper that hides them")
 
 
-def sudo_way_out(facts: Facts) -> str:
+def sudo_hint(facts: HostFacts) -> str:
     """Return the hint on how to get root without a password prompt."""
     return f"add `{facts.user} ALL=(ALL) NOPASSWD: ALL` to its /etc/sudoers.d/splitbrain, or give --ssh-user root"
 
 
-def peer_address(connection: Connection, facts: Facts, own: Sequence[str]) -> str:
+def peer_address(connection: Connection, facts: HostFacts, own: Sequence[str]) -> str:
     """Return the host's address for its peers: the given one, or else that of our connection. Raise SetupError if it is unusable."""
     host = connection.host
     if host.address:
@@ -114,7 +114,7 @@ def peer_address(connection: Connection, facts: Facts, own: Sequence[str]) -> st
     return reached_at
 
 
-def plain(addresses: Sequence[str]) -> list[str]:
+def normalize_addresses(addresses: Sequence[str]) -> list[str]:
     """Return the addresses in their canonical form."""
     return [str(ipaddress.ip_address(address)) for address in addresses]
 
@@ -124,7 +124,7 @@ def _version(values: Mapping[str, Sequence[str]]) -> tuple[int, ...]:
     return tuple(int(part) for part in text.split(".")) if text.replace(".", "").isdigit() else ()
 
 
-def _no_sudo(connection: Connection) -> str:
+def _sudo_problem(connection: Connection) -> str:
     """Return why `sudo -n` does not give root, or "" if it does."""
     done = connection.run(["sudo", "-n", "--", "id", "-u"])
     if done.code == 0 and done.stdout.split()[-1:] == ["0"]:

@@ -18,17 +18,17 @@ from typing import Any
 
 import paramiko
 
-from splitbrain.harness.clusters.ssh.connection import TROUBLE, Connection, reason
-from splitbrain.harness.errors import SetupError
+from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
+from splitbrain.harness.core.errors import SetupError
 
-PLACE = "/var/tmp/splitbrain-"  # unlike /tmp, /var/tmp is usually on a disk, so that a database's fsync has an effect
+DIRECTORY_PREFIX = "/var/tmp/splitbrain-"  # unlike /tmp, /var/tmp is usually on a disk, so that a database's fsync has an effect
 _RUN = re.compile(r"[a-z0-9]+")
 
 
-def directory_of(run_id: str) -> str:
+def run_directory(run_id: str) -> str:
     """Return the run's directory on a host."""
     assert _RUN.fullmatch(run_id), run_id
-    return f"{PLACE}{run_id}"
+    return f"{DIRECTORY_PREFIX}{run_id}"
 
 
 def agent_archive() -> bytes:
@@ -36,10 +36,10 @@ def agent_archive() -> bytes:
     spec = importlib.util.find_spec("splitbrain.nemeses")
     assert spec is not None and spec.submodule_search_locations
     folder = Path(next(iter(spec.submodule_search_locations))) / "agent"
-    return archive({str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*.py"))})
+    return make_zip({str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*.py"))})
 
 
-def archive(files: Mapping[str, bytes]) -> bytes:
+def make_zip(files: Mapping[str, bytes]) -> bytes:
     """Return a zip of these files. The same files always give the same bytes."""
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as packed:
@@ -48,28 +48,28 @@ def archive(files: Mapping[str, bytes]) -> bytes:
     return buffer.getvalue()
 
 
-def there(module: str) -> bytes:
+def read_module_source(module: str) -> bytes:
     """Return the source of a module of this package, to be run on a host where Splitbrain is not installed."""
     return Path(__file__).with_name(f"{module}.py").read_bytes()
 
 
-class Uploads:
+class SftpSession:
     """One sftp session."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
         try:
             self._sftp: Any = paramiko.SFTPClient.from_transport(connection.transport)
-        except TROUBLE as error:
-            problem = f"{connection.host} offers no sftp: {reason(error)}"
+        except SSH_ERRORS as error:
+            problem = f"{connection.host} offers no sftp: {ssh_error_reason(error)}"
             raise SetupError(problem, "nothing was started", "add to its sshd_config: Subsystem sftp internal-sftp") from error
 
     @contextlib.contextmanager
     def _translate_errors(self, what: str) -> Iterator[None]:
         try:
             yield
-        except TROUBLE as error:
-            problem = f"{what} on {self._connection.host} failed: {reason(error)}"
+        except SSH_ERRORS as error:
+            problem = f"{what} on {self._connection.host} failed: {ssh_error_reason(error)}"
             raise SetupError(problem, "nothing was started", "check the free disk space and the permissions of /var/tmp") from error
 
     def make_directory(self, path: str) -> None:

@@ -13,13 +13,13 @@ import socket
 import threading
 from typing import Any
 
-from splitbrain.harness.clusters.ssh.connection import TROUBLE
-from splitbrain.harness.clusters.ssh.dial import CONNECT_S
+from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS
+from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S
 
 CHUNK = 1 << 16
 
 
-class Forward:
+class PortForward:
     """A loopback port that forwards to a port of a node."""
 
     def __init__(self, transport: Any, address: str, port: int) -> None:
@@ -40,11 +40,11 @@ class Forward:
     def _serve(self, client: socket.socket) -> None:
         """Forward one connection. If the node refuses it, reset the client's connection before anything is sent."""
         self._open.add(client)
-        with client, contextlib.suppress(*TROUBLE):
+        with client, contextlib.suppress(*SSH_ERRORS):
             client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             try:
-                channel = self._transport.open_channel("direct-tcpip", self._to, client.getpeername()[:2], timeout=CONNECT_S)
-            except TROUBLE:
+                channel = self._transport.open_channel("direct-tcpip", self._to, client.getpeername()[:2], timeout=CONNECT_TIMEOUT_S)
+            except SSH_ERRORS:
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
                 return
             with contextlib.closing(channel):

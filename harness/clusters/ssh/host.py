@@ -21,17 +21,17 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.cluster import Ssh
+from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh import facts as facts_of
-from splitbrain.harness.clusters.ssh.connection import TROUBLE, Connection, reason
-from splitbrain.harness.clusters.ssh.files import Uploads, agent_archive, directory_of, there
+from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
+from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, run_directory, read_module_source
 from splitbrain.harness.clusters.ssh.hosts import Host
-from splitbrain.harness.clusters.ssh.kits import Kit
-from splitbrain.harness.errors import SetupError, SplitbrainError
-from splitbrain.harness.masking import mask
+from splitbrain.harness.clusters.ssh.bundles import Bundle
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.masking import mask
 
-ANSWER_S = 30.0
-END_S = 15.0
+REPLY_TIMEOUT_S = 30.0
+EXIT_TIMEOUT_S = 15.0
 CHUNK = 1 << 16
 
 
@@ -41,7 +41,7 @@ class NodeHost:
     def __init__(
         self, host: Host, ssh: Ssh, run_id: str, log: Path, on_exit: Callable[[int, bool, str], None], on_lost: Callable[[str], None]
     ) -> None:
-        self.host, self.directory = host, directory_of(run_id)
+        self.host, self.directory = host, run_directory(run_id)
         self._ssh, self._on_exit, self._on_lost = ssh, on_exit, on_lost
         self.error_class: type[SplitbrainError] = SetupError
         self.address, self.addresses = "", [""]
@@ -56,28 +56,28 @@ class NodeHost:
         log.parent.mkdir(parents=True, exist_ok=True)
         self._log = log.open("ab", buffering=0)
 
-    def open(self, kit: Kit, machine: str) -> None:
+    def open(self, kit: Bundle, machine: str) -> None:
         """Connect, check the host, copy the files and start the supervisor. Raise SetupError if something is missing."""
         self.connection = Connection(self.host, self._ssh)
-        self.facts = facts_of.look(self.connection)
-        facts_of.need(self.connection, self.facts)
+        self.facts = facts_of.gather_facts(self.connection)
+        facts_of.require_prerequisites(self.connection, self.facts)
         if kit.programs and self.facts.machine != machine:
             problem = f"{self.host} is {self.facts.machine}, and the target's programs here are for {machine}"
             raise SetupError(problem, "nothing was started", "run splitbrain on a machine like the hosts")
-        uploads = Uploads(self.connection)
+        uploads = SftpSession(self.connection)
         try:
             uploads.make_directory(self.directory)
             self._has_directory = True
             uploads.write(f"{self.directory}/agent.zip", agent_archive())
-            uploads.write(f"{self.directory}/keeper.py", there("keeper"))
+            uploads.write(f"{self.directory}/keeper.py", read_module_source("keeper"))
         finally:
             uploads.close()
         self.copy(kit)
         self._start_supervisor()
-        self.addresses = facts_of.plain(self.request("addresses")["addresses"])
+        self.addresses = facts_of.normalize_addresses(self.request("addresses")["addresses"])
         self.address = facts_of.peer_address(self.connection, self.facts, self.addresses)
 
-    def copy(self, kit: Kit) -> None:
+    def copy(self, kit: Bundle) -> None:
         """Copy a target's programs, files and Python packages to the host. Raise SetupError if they cannot run there."""
         local_python, remote_python = (".".join(map(str, version)) for version in (sys.version_info[:2], self.facts.version))
         if kit.packages and local_python != remote_python:
@@ -85,7 +85,7 @@ class NodeHost:
             raise SetupError(
                 problem, "nothing was started", f"run splitbrain with Python {remote_python}, or install {local_python} there as python3"
             )
-        uploads = Uploads(self.connection)
+        uploads = SftpSession(self.connection)
         try:
             for name, path in kit.files.items():
                 uploads.write(kit.file(name), path.read_bytes())
@@ -120,14 +120,14 @@ class NodeHost:
         argv = [self.facts.python, "-I", "-u", f"{self.directory}/keeper.py", self.directory, self.facts.user]
         try:
             self._channel = self.connection.channel(self.as_root(argv))
-        except TROUBLE as error:
-            raise SetupError(f"the keeper of {self.host} did not start: {reason(error)}", "nothing was started", "") from error
+        except SSH_ERRORS as error:
+            raise SetupError(f"the keeper of {self.host} did not start: {ssh_error_reason(error)}", "nothing was started", "") from error
         self._ready: Future[dict[str, Any]] = Future()
         for target in (self._read, self._read_stderr):
             threading.Thread(target=target, name=f"ssh {self.host.name}", daemon=True).start()
-        self.supervisor_pid = int(self._await(self._ready, "start its keeper", ANSWER_S)["ready"])
+        self.supervisor_pid = int(self._await(self._ready, "start its keeper", REPLY_TIMEOUT_S)["ready"])
 
-    def request(self, do: str, within_s: float = ANSWER_S, **fields: Any) -> dict[str, Any]:
+    def request(self, do: str, within_s: float = REPLY_TIMEOUT_S, **fields: Any) -> dict[str, Any]:
         """Send a command to the supervisor and return its result.
 
         Raise SupervisorError if the command fails, and LostError (SetupError before the run) if the host is gone.
@@ -141,12 +141,12 @@ class NodeHost:
             with self._lock:
                 self._channel.sendall(json.dumps({"id": number, "do": do, **fields}).encode() + b"\n")
             reply = self._await(answer, do, within_s)
-        except TROUBLE as error:
-            raise self._lost_error(reason(error)) from error
+        except SSH_ERRORS as error:
+            raise self._lost_error(ssh_error_reason(error)) from error
         finally:
             self._waiting.pop(number, None)
         if "error" in reply:
-            raise KeeperRefused(reply["error"], bool(reply.get("missing")))
+            raise SupervisorError(reply["error"], bool(reply.get("missing")))
         done: dict[str, Any] = reply["ok"]
         return done
 
@@ -180,7 +180,7 @@ class NodeHost:
         self._closing = True
         left = ""
         if hasattr(self, "_channel"):
-            with contextlib.suppress(*TROUBLE):
+            with contextlib.suppress(*SSH_ERRORS):
                 self._channel.shutdown_write()  # the supervisor exits when its stdin closes
             left = self._wait_for_exit()
         if self._has_directory and self.connection.alive:  # a supervisor that failed or never started has removed nothing
@@ -192,11 +192,11 @@ class NodeHost:
         return left
 
     def _wait_for_exit(self) -> str:
-        deadline = time.monotonic() + END_S
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
         while not self._channel.exit_status_ready() and time.monotonic() < deadline:
             time.sleep(0.005)
         if not self._channel.exit_status_ready():
-            return f"the keeper of {self.host} did not end within {END_S:g} s"
+            return f"the keeper of {self.host} did not end within {EXIT_TIMEOUT_S:g} s"
         return (
             ""
             if self.lost or self._channel.recv_exit_status() == 0
@@ -210,14 +210,14 @@ class NodeHost:
                 *lines, rest = (rest + data).split(b"\n")
                 for line in lines:
                     self._handle_line(json.loads(line))
-        except TROUBLE as error:
-            why = reason(error)
+        except SSH_ERRORS as error:
+            why = ssh_error_reason(error)
         except ValueError:
             why = f"its keeper said {rest[-100:]!r}"
         self._handle_disconnect(why if self.connection.alive else "the connection ended")
 
     def _read_stderr(self) -> None:
-        with contextlib.suppress(*TROUBLE):
+        with contextlib.suppress(*SSH_ERRORS):
             while data := self._channel.recv_stderr(CHUNK):
                 self._stderr_lines.extend(data.decode(errors="replace").splitlines())
 
@@ -250,7 +250,7 @@ class NodeHost:
             self._on_lost(message)
 
 
-class KeeperRefused(Exception):
+class SupervisorError(Exception):
     """Raised if a command of the supervisor fails. `missing` is True if the cause is a missing file."""
 
     def __init__(self, why: str, missing: bool) -> None:

@@ -12,10 +12,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from splitbrain.harness.errors import UsageError
-from splitbrain.harness.masking import remember
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import register_secrets
 
-SHAPE = "write it as [user@]host[:port][=address], such as deploy@db1.example:2222=10.0.0.1"
+SYNTAX_HINT = "write it as [user@]host[:port][=address], such as deploy@db1.example:2222=10.0.0.1"
 _HOST = re.compile(
     r"(?:ssh://)?(?:(?P<user>[^\s:,-][^\s:,]*)@)?(?:\[(?P<six>[0-9A-Fa-f:.]+(?:%[\w.-]+)?)\]|(?P<name>\w[\w.+/~-]*?))"
     r"(?::(?P<port>\d{1,5}))?/?(?:=(?P<peer>\S+))?"
@@ -37,10 +37,10 @@ class Host(NamedTuple):
 def parse_host(text: str) -> Host:
     """Parse one host. Raise UsageError if it is malformed."""
     user, at, rest = text.rpartition("@")
-    bare = _plain_six(rest)
+    bare = _bare_ipv6(rest)
     found = _HOST.fullmatch(f"{user}{at}[{bare}]" if bare else text)
     if found is None:
-        raise UsageError(f"{text!r} is not a host", way_out=SHAPE)
+        raise UsageError(f"{text!r} is not a host", way_out=SYNTAX_HINT)
     port = int(found["port"] or 0)
     if found["port"] and not 0 < port < 65536:
         raise UsageError(f"{text!r} has the port {port}", way_out="ports go from 1 to 65535")
@@ -49,13 +49,13 @@ def parse_host(text: str) -> Host:
         try:
             address = str(ipaddress.ip_address(address))
         except ValueError:
-            raise UsageError(f"{text!r} has {address!r} where its address should be", way_out=SHAPE) from None
+            raise UsageError(f"{text!r} has {address!r} where its address should be", way_out=SYNTAX_HINT) from None
     return Host(found["six"] or found["name"], found["user"] or "", port, address)
 
 
 def parse_hosts(texts: Sequence[str]) -> list[Host]:
     """Parse hosts from options and files. Raise UsageError for an invalid or repeated host, or an unreadable file."""
-    hosts = [parse_host(word) for text in texts for word in _words(text)]
+    hosts = [parse_host(word) for text in texts for word in _split_hosts(text)]
     if not hosts:
         raise UsageError("no ssh host is named", way_out="--ssh-hosts user@h1,h2,h3 or --ssh-hosts @FILE, one host a line")
     seen: set[tuple[str, int]] = set()
@@ -66,7 +66,7 @@ def parse_hosts(texts: Sequence[str]) -> list[Host]:
     return hosts
 
 
-def secret(text: str) -> str | None:
+def read_password(text: str) -> str | None:
     """Return the password that `env:NAME` refers to, or None if there is no text.
 
     Raise UsageError if the variable is not set, or if the text is the password itself, which would be stored with the run.
@@ -80,11 +80,11 @@ def secret(text: str) -> str | None:
         )
     if name not in os.environ:
         raise UsageError(f"--ssh-password needs the environment variable {name}, which is not set", way_out=f"export {name}=…")
-    remember([os.environ[name]])
+    register_secrets([os.environ[name]])
     return os.environ[name]
 
 
-def _words(text: str) -> list[str]:
+def _split_hosts(text: str) -> list[str]:
     if text.startswith("@"):
         try:
             lines = Path(text[1:]).expanduser().read_text().splitlines()
@@ -96,7 +96,7 @@ def _words(text: str) -> list[str]:
     return [word.strip() for word in text.split(",") if word.strip()]
 
 
-def _plain_six(text: str) -> str:
+def _bare_ipv6(text: str) -> str:
     """Return the text if it is a bare IPv6 address, which needs no brackets when nothing follows it, or else ""."""
     try:
         return text if ":" in text and ipaddress.IPv6Address(text) else ""

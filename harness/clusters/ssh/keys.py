@@ -27,15 +27,15 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from paramiko.agent import AgentSSH
 
-from splitbrain.harness.clusters.ssh.certificate import MARK
+from splitbrain.harness.clusters.ssh.certificate import CERTIFICATE_SUFFIX
 from splitbrain.harness.clusters.ssh.config import Settings
 
-AGENT_S = 20.0  # the agent may have to ask the user
-AGENTS = "the ssh agent's"
+AGENT_TIMEOUT_S = 20.0  # the agent may have to ask the user
+AGENT_KEY_LABEL = "the ssh agent's"
 MAGIC = b"openssh-key-v1\0"
 
 
-class Locked(Exception):
+class UnusableKey(Exception):
     """Raised for a key that cannot be used, for example because it needs a passphrase. The message says why."""
 
 
@@ -46,7 +46,7 @@ class PublicKey(NamedTuple):
     key_blob: bytes
 
 
-class Offer:
+class LoginKey:
     """A key to offer at login, with the interface that paramiko needs. Signing may raise UnusableKey."""
 
     def __init__(self, label: str, public: PublicKey, signer: Callable[[], Any]) -> None:
@@ -61,7 +61,7 @@ class Offer:
         return self._signer().sign_ssh_data(data, algorithm)
 
 
-class Agent(AgentSSH):  # type: ignore[misc]
+class SshAgent(AgentSSH):  # type: ignore[misc]
     """The user's ssh agent. It has no keys if there is no agent or it does not answer."""
 
     def __init__(self, path: str) -> None:
@@ -69,7 +69,7 @@ class Agent(AgentSSH):  # type: ignore[misc]
         if not path:
             return
         sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-        sock.settimeout(AGENT_S)
+        sock.settimeout(AGENT_TIMEOUT_S)
         try:
             sock.connect(path)
             self._connect(sock)
@@ -81,7 +81,7 @@ class Agent(AgentSSH):  # type: ignore[misc]
         self._close()
 
 
-class _File:
+class _IdentityFile:
     """A configured key: private, public, or both."""
 
     def __init__(self, path: Path, passphrase: str | None) -> None:
@@ -100,7 +100,7 @@ class _File:
             return None
         try:
             key = self.private()
-        except Locked as error:
+        except UnusableKey as error:
             self.locked = str(error)
             return None
         return PublicKey(key.get_name(), key.asbytes())
@@ -109,54 +109,54 @@ class _File:
         """Return the private key. Raise UnusableKey if it cannot be read."""
         if self._key is None:
             if self.public is not None and self.public.key_type.startswith("sk-"):
-                raise Locked(f"{self.path} belongs to a security key, which only the ssh agent can use")
+                raise UnusableKey(f"{self.path} belongs to a security key, which only the ssh agent can use")
             bare = self.path.with_suffix("")
             path = bare if self.path.suffix == ".pub" and os.path.isfile(bare) else self.path
             try:
-                self._key = load(path.read_bytes(), self._passphrase)
-            except Locked as error:
-                raise Locked(f"{path} {error}") from None
+                self._key = load_private_key(path.read_bytes(), self._passphrase)
+            except UnusableKey as error:
+                raise UnusableKey(f"{path} {error}") from None
             except OSError as error:
-                raise Locked(f"{path} cannot be read: {error.strerror}") from None
+                raise UnusableKey(f"{path} cannot be read: {error.strerror}") from None
         return self._key
 
 
-def offers(settings: Settings, agent: Agent, passphrase: str | None, locked: list[str]) -> Iterator[Offer]:
+def login_keys(settings: Settings, agent: SshAgent, passphrase: str | None, locked: list[str]) -> Iterator[LoginKey]:
     """Yield the keys in ssh's order, and append the reasons for unusable ones to `locked`."""
-    files = [_File(path, passphrase) for path in dict.fromkeys(settings.keys)]
+    files = [_IdentityFile(path, passphrase) for path in dict.fromkeys(settings.keys)]
     agent_keys = {PublicKey(key.name, key.blob): key for key in agent.get_keys()}
 
     def signer(public: PublicKey) -> Callable[[], Any]:
         """Return a function that gets the private key from the agent or a file."""
         if public in agent_keys:
             return lambda: agent_keys[public]
-        return next((file.private for file in files if file.public == public), _nobody)
+        return next((file.private for file in files if file.public == public), _missing_private_key)
 
     for path in settings.certificates:
-        if (public := read_public(path)) is not None and public.key_type.endswith(MARK):
-            yield Offer(str(path), public, signer(certified_key(public)))
+        if (public := read_public(path)) is not None and public.key_type.endswith(CERTIFICATE_SUFFIX):
+            yield LoginKey(str(path), public, signer(certified_key(public)))
     configured = {}
     for file in files:
         locked.extend([file.locked] if file.locked else [])
         if file.public is not None:
-            configured[file.public] = Offer(str(file.path), file.public, signer(file.public))
+            configured[file.public] = LoginKey(str(file.path), file.public, signer(file.public))
         certificate_path = file.path.with_name(f"{file.path.name}-cert.pub")
-        if not settings.certificates and (public := read_public(certificate_path)) is not None and public.key_type.endswith(MARK):
-            configured[public] = Offer(str(certificate_path), public, signer(certified_key(public)))
+        if not settings.certificates and (public := read_public(certificate_path)) is not None and public.key_type.endswith(CERTIFICATE_SUFFIX):
+            configured[public] = LoginKey(str(certificate_path), public, signer(certified_key(public)))
     yield from (configured[public] for public in agent_keys if public in configured)
     if not settings.keys_only:
-        yield from (Offer(AGENTS, public, signer(public)) for public in agent_keys if public not in configured)
+        yield from (LoginKey(AGENT_KEY_LABEL, public, signer(public)) for public in agent_keys if public not in configured)
     yield from (offer for public, offer in configured.items() if public not in agent_keys)
 
 
-def _nobody() -> Any:
-    raise Locked("its private key is neither in the ssh agent nor in an IdentityFile")
+def _missing_private_key() -> Any:
+    raise UnusableKey("its private key is neither in the ssh agent nor in an IdentityFile")
 
 
 def certified_key(certificate: PublicKey) -> PublicKey:
     """Return the plain key inside a certificate."""
     message = paramiko.Message(certificate.key_blob)
-    plain = message.get_text().removesuffix(MARK)
+    plain = message.get_text().removesuffix(CERTIFICATE_SUFFIX)
     encoded = paramiko.Message()
     encoded.add_string(plain)
     message.get_binary()  # a nonce
@@ -191,7 +191,7 @@ def read_public(path: Path) -> PublicKey | None:
     return None
 
 
-def load(text: bytes, passphrase: str | None) -> Any:
+def load_private_key(text: bytes, passphrase: str | None) -> Any:
     """Load a private key in any of ssh's formats as a paramiko key. Raise UnusableKey if that fails."""
     reader = load_ssh_private_key if b"BEGIN OPENSSH" in text else load_pem_private_key
     key: Any = None
@@ -203,9 +203,9 @@ def load(text: bytes, passphrase: str | None) -> Any:
             continue
         except Exception as error:  # errors of cryptography, and of damaged files
             why = "has another passphrase than the one given" if secret else f"is not a readable private key: {error}"
-            raise Locked(why) from None
+            raise UnusableKey(why) from None
     if key is None:
-        raise Locked("has a passphrase")
+        raise UnusableKey("has a passphrase")
     if isinstance(key, rsa.RSAPrivateKey):
         return paramiko.RSAKey(key=key)
     if isinstance(key, ec.EllipticCurvePrivateKey):
@@ -213,4 +213,4 @@ def load(text: bytes, passphrase: str | None) -> Any:
     if isinstance(key, ed25519.Ed25519PrivateKey):
         text = key.private_bytes(Encoding.PEM, PrivateFormat.OpenSSH, NoEncryption())
         return paramiko.Ed25519Key.from_private_key(io.StringIO(text.decode()))
-    raise Locked("is of a kind that hosts no longer take")
+    raise UnusableKey("is of a kind that hosts no longer take")

@@ -11,24 +11,24 @@ import secrets
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.cluster import Completed, Diagnosis, Say, Ssh
+from splitbrain.harness.core.protocols.cluster import Completed, Diagnosis, Say, Ssh
 from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.ssh import facts as facts_of
 from splitbrain.harness.clusters.ssh.connection import Connection
-from splitbrain.harness.clusters.ssh.files import Uploads, agent_archive, there
+from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, read_module_source
 from splitbrain.harness.clusters.ssh.hosts import Host, parse_hosts
-from splitbrain.harness.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.errors import SetupError, SplitbrainError
 
-SWEEP_S = 120.0
-PROBE_S = 30.0
-AT_ONCE = 16
+SWEEP_TIMEOUT_S = 120.0
+PROBE_TIMEOUT_S = 30.0
+MAX_CONCURRENT_HOSTS = 16
 
 
 def heal_hosts(ssh: Ssh, everyone: bool, say: Say) -> tuple[int, int]:
     """Remove the leftovers of dead runs on these hosts, or with `everyone` of all runs. Return the counts (removed, failed)."""
     removed = failed = 0
     hosts = parse_hosts(ssh.hosts)
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as pool:
         for host, (done, left) in zip(hosts, pool.map(lambda host: _heal(host, ssh, everyone), hosts), strict=True):
             for message in [*done, *left]:
                 say(f"ssh, {host}: {message}")
@@ -38,8 +38,8 @@ def heal_hosts(ssh: Ssh, everyone: bool, say: Say) -> tuple[int, int]:
 
 def _heal(host: Host, ssh: Ssh, everyone: bool) -> tuple[list[str], list[str]]:
     try:
-        with _visit(host, ssh) as session:
-            done = session.run("sweep.py", f"{session.directory}/agent.zip", *(["all"] if everyone else []), limit_s=SWEEP_S)
+        with _open_session(host, ssh) as session:
+            done = session.run("sweep.py", f"{session.directory}/agent.zip", *(["all"] if everyone else []), limit_s=SWEEP_TIMEOUT_S)
     except SplitbrainError as error:
         return [], [f"not checked: {error.seen}"]
     try:
@@ -52,7 +52,7 @@ def _heal(host: Host, ssh: Ssh, everyone: bool) -> tuple[list[str], list[str]]:
 def diagnose_hosts(ssh: Ssh) -> Sequence[Diagnosis]:
     """Return the lines of `splitbrain doctor` for these hosts. The first says whether a run would work on all of them."""
     hosts = parse_hosts(ssh.hosts)
-    with ThreadPoolExecutor(AT_ONCE) as pool:
+    with ThreadPoolExecutor(MAX_CONCURRENT_HOSTS) as pool:
         found = list(pool.map(lambda host: _diagnose(host, ssh), hosts))
     bad = [str(host) for host, lines in zip(hosts, found, strict=True) if not lines[0].good]
     description = f"{len(hosts)} can be used" if not bad else f"{', '.join(bad)} cannot be used"
@@ -61,7 +61,7 @@ def diagnose_hosts(ssh: Ssh) -> Sequence[Diagnosis]:
 
 def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
     try:
-        with _visit(host, ssh) as session:
+        with _open_session(host, ssh) as session:
             facts = session.facts
             kind = f"a container ({facts.container}): its clock is its host's" if facts.container else "a separate machine"
             how = "root" if facts.root else f"{facts.user}, root by sudo"
@@ -69,11 +69,11 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
             lines = [Diagnosis(str(host), True, f"{facts.kernel} {facts.machine}, {how}, Python {python}; {kind}")]
             if note := session.connection.accepted:
                 lines.append(Diagnosis(f"{host}: host key", True, note))
-            tried = session.run("agent.zip", "volume", "try", session.directory, limit_s=PROBE_S)
-            disk = volumes.answer(tried.code, tried.stdout, tried.stderr)
+            tried = session.run("agent.zip", "volume", "try", session.directory, limit_s=PROBE_TIMEOUT_S)
+            disk = volumes.parse_volume_report(tried.code, tried.stdout, tried.stderr)
             request = {"id": 1, "do": "open", "run": f"doctor{secrets.token_hex(3)}", "links": "receiver", "keep": [list(facts.connection)]}
             request["volumes"] = disk
-            done = session.run("agent.zip", stdin=json.dumps(request).encode() + b"\n", limit_s=PROBE_S)
+            done = session.run("agent.zip", stdin=json.dumps(request).encode() + b"\n", limit_s=PROBE_TIMEOUT_S)
     except SplitbrainError as error:
         return [Diagnosis(str(host), False, error.seen, error.way_out)]
     try:
@@ -90,19 +90,19 @@ def _diagnose(host: Host, ssh: Ssh) -> list[Diagnosis]:
     return lines
 
 
-class _Visit:
+class _HostSession:
     """A connection to a host, with our programs in a temporary directory there."""
 
     def __init__(self, host: Host, ssh: Ssh) -> None:
         self.connection = Connection(host, ssh)
         self.directory = f"/var/tmp/.splitbrain-visit-{secrets.token_hex(6)}"
         try:
-            self.facts = facts_of.look(self.connection)
-            facts_of.need(self.connection, self.facts)
-            uploads = Uploads(self.connection)
+            self.facts = facts_of.gather_facts(self.connection)
+            facts_of.require_prerequisites(self.connection, self.facts)
+            uploads = SftpSession(self.connection)
             uploads.make_directory(self.directory)
             uploads.write(f"{self.directory}/agent.zip", agent_archive())
-            uploads.write(f"{self.directory}/sweep.py", there("sweep"))
+            uploads.write(f"{self.directory}/sweep.py", read_module_source("sweep"))
             uploads.close()
         except BaseException:
             self.connection.close()
@@ -115,8 +115,8 @@ class _Visit:
 
 
 @contextlib.contextmanager
-def _visit(host: Host, ssh: Ssh) -> Iterator[_Visit]:
-    session = _Visit(host, ssh)
+def _open_session(host: Host, ssh: Ssh) -> Iterator[_HostSession]:
+    session = _HostSession(host, ssh)
     try:
         yield session
     finally:

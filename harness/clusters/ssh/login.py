@@ -16,9 +16,9 @@ from paramiko.auth_handler import AuthOnlyHandler
 from paramiko.common import cMSG_USERAUTH_REQUEST
 
 from splitbrain.harness.clusters.ssh.config import Settings
-from splitbrain.harness.clusters.ssh.keys import AGENTS, Agent, Locked, Offer, offers
+from splitbrain.harness.clusters.ssh.keys import AGENT_KEY_LABEL, SshAgent, UnusableKey, LoginKey, login_keys
 
-PASSWORDS = ("password", "keyboard-interactive")
+PASSWORD_METHODS = ("password", "keyboard-interactive")
 _CURVE = "curve25519-sha256@libssh.org"
 
 
@@ -59,7 +59,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
             self.transport._send_message(request)
         return self.wait_for_response(event)
 
-    def accepts_key(self, user: str, offer: Offer) -> bool:
+    def accepts_key(self, user: str, offer: LoginKey) -> bool:
         """Return True if the host would accept this key."""
         kind, blob = offer.public_blob
         algorithm = self._finalize_pubkey_algorithm(kind)
@@ -85,7 +85,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
         self.auth_event.set()
 
 
-class NotLetIn(Exception):
+class LoginFailed(Exception):
     """Raised if the host refuses the login.
 
     `tried` names the keys that were offered, `locked` explains the unusable ones, `takes` lists the methods that the host accepts, and
@@ -104,8 +104,8 @@ class Login:
         self._transport, self._settings, self._password = transport, settings, password
         self._locked: list[str] = []
         self._tried: list[str] = []
-        self._agent = Agent(settings.agent if "publickey" in settings.methods else "")
-        self._offers = offers(settings, self._agent, passphrase, self._locked)
+        self._agent = SshAgent(settings.agent if "publickey" in settings.methods else "")
+        self._offers = login_keys(settings, self._agent, passphrase, self._locked)
 
     def run(self) -> None:
         """Log in. Raise LoginFailed if the host refuses; paramiko's exceptions propagate."""
@@ -124,19 +124,19 @@ class Login:
     def _next(self, allowed: Sequence[str]) -> Sequence[str]:
         """Complete one authentication step. Return the methods that the host still requires, which are none once logged in."""
         try:
-            for method in dict.fromkeys([*self._settings.methods, *PASSWORDS]):  # a given password must be used
+            for method in dict.fromkeys([*self._settings.methods, *PASSWORD_METHODS]):  # a given password must be used
                 remaining_methods = None
                 if method == "publickey" and method in allowed:
                     remaining_methods = self._by_key()
-                elif method in PASSWORDS and method in allowed and self._password is not None:
+                elif method in PASSWORD_METHODS and method in allowed and self._password is not None:
                     remaining_methods = self._by_password(method, self._password)
                 if remaining_methods is not None:
                     return remaining_methods
         except (paramiko.AuthenticationException, EOFError):
             if self._transport.is_active():
                 raise
-            raise NotLetIn(self._tried, self._locked, allowed, True) from None
-        raise NotLetIn(self._tried, self._locked, allowed, False)
+            raise LoginFailed(self._tried, self._locked, allowed, True) from None
+        raise LoginFailed(self._tried, self._locked, allowed, False)
 
     def _by_key(self) -> Sequence[str] | None:
         user = self._settings.user
@@ -146,7 +146,7 @@ class Login:
                 if self._handler.accepts_key(user, offer):
                     remaining_methods: Sequence[str] = self._handler.auth_publickey(user, offer)
                     return remaining_methods
-            except Locked as error:
+            except UnusableKey as error:
                 self._locked.append(str(error))
             except paramiko.SSHException:  # the agent refuses to sign, or the host refuses the key after all: try the next
                 if not self._transport.is_active():
@@ -167,8 +167,8 @@ class Login:
             return None
 
 
-def shown(tried: Sequence[str]) -> str:
+def describe_keys(tried: Sequence[str]) -> str:
     """Describe the keys that were tried: files by name, and the agent's keys by their number."""
-    number = tried.count(AGENTS)
-    files = [label for label in dict.fromkeys(tried) if label != AGENTS]
-    return ", ".join([*files, *([f"{number} of {AGENTS}"] if number else [])]) or "none was found, neither in the ssh agent nor as a file"
+    number = tried.count(AGENT_KEY_LABEL)
+    files = [label for label in dict.fromkeys(tried) if label != AGENT_KEY_LABEL]
+    return ", ".join([*files, *([f"{number} of {AGENT_KEY_LABEL}"] if number else [])]) or "none was found, neither in the ssh agent nor as a file"

@@ -16,16 +16,16 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cluster import Ssh
-from splitbrain.harness.clusters.ssh.connection import TROUBLE, Connection, reason
-from splitbrain.harness.clusters.ssh.dial import CONNECT_S
+from splitbrain.harness.core.protocols.cluster import Ssh
+from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
+from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S
 from splitbrain.harness.clusters.ssh.hosts import Host
-from splitbrain.harness.errors import SplitbrainError
+from splitbrain.harness.core.errors import SplitbrainError
 
 CHUNK = 1 << 16
 
 
-def argv(host: Host, ssh: Ssh, command: str) -> list[str]:
+def pipe_argv(host: Host, ssh: Ssh, command: str) -> list[str]:
     """Return the command line for this process. A password stays in the environment."""
     plan = {"host": list(host), "ssh": msgspec.to_builtins(ssh), "command": command}
     return [sys.executable, "-P", "-u", "-m", "splitbrain.harness.clusters.ssh.pipe", json.dumps(plan)]
@@ -37,9 +37,9 @@ def main(text: str) -> int:
     for number in (signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
     connection = Connection(Host(*plan["host"]), msgspec.convert(plan["ssh"], Ssh))
-    channel = connection.transport.open_session(timeout=CONNECT_S)
+    channel = connection.transport.open_session(timeout=CONNECT_TIMEOUT_S)
     channel.exec_command(plan["command"])
-    for pump in (_pass_in, _pass_says):
+    for pump in (_copy_stdin, _copy_stderr):
         threading.Thread(target=pump, args=(channel,), daemon=True).start()
     try:
         while data := channel.recv(CHUNK):
@@ -50,16 +50,16 @@ def main(text: str) -> int:
         connection.close()
 
 
-def _pass_in(channel: Any) -> None:
-    with contextlib.suppress(*TROUBLE):
+def _copy_stdin(channel: Any) -> None:
+    with contextlib.suppress(*SSH_ERRORS):
         while data := os.read(0, CHUNK):
             channel.sendall(data)
-    with contextlib.suppress(*TROUBLE):
+    with contextlib.suppress(*SSH_ERRORS):
         channel.shutdown_write()
 
 
-def _pass_says(channel: Any) -> None:
-    with contextlib.suppress(*TROUBLE):
+def _copy_stderr(channel: Any) -> None:
+    with contextlib.suppress(*SSH_ERRORS):
         while data := channel.recv_stderr(CHUNK):
             _write(2, data)
 
@@ -75,6 +75,6 @@ if __name__ == "__main__":
         sys.exit(main(sys.argv[1]))
     except SplitbrainError as error:
         print(error.seen, file=sys.stderr)
-    except TROUBLE as error:
-        print(reason(error), file=sys.stderr)
+    except SSH_ERRORS as error:
+        print(ssh_error_reason(error), file=sys.stderr)
     sys.exit(1)

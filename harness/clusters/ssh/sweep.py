@@ -21,27 +21,27 @@ import subprocess
 import sys
 import time
 
-PLACE, NAME = "/var/tmp", re.compile(r"splitbrain-([a-z0-9]+)")
-MARK = b"SPLITBRAIN_RUN="
-YOUNG_S = 60.0  # a newer directory without a supervisor may belong to a run that is starting
-END_S = 5.0
+RUNS_FOLDER, RUN_DIRECTORY_NAME = "/var/tmp", re.compile(r"splitbrain-([a-z0-9]+)")
+RUN_ENV_PREFIX = b"SPLITBRAIN_RUN="
+STARTUP_GRACE_S = 60.0  # a newer directory without a supervisor may belong to a run that is starting
+EXIT_TIMEOUT_S = 5.0
 
 
-def processes() -> dict[str, dict[str, list[int]]]:
+def processes_by_run() -> dict[str, dict[str, list[int]]]:
     """Return run id -> {"services": pids with that id in their environment, "agents": pids of its agents and supervisors}."""
     found: dict[str, dict[str, list[int]]] = {}
     for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
         if pid == os.getpid():
             continue
-        for run, kind in _whose(pid):
+        for run, kind in _runs_of_process(pid):
             found.setdefault(run, {"services": [], "agents": []})[kind].append(pid)
     return found
 
 
-def _whose(pid: int) -> list[tuple[str, str]]:
+def _runs_of_process(pid: int) -> list[tuple[str, str]]:
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
-            run_ids = [item[len(MARK) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(MARK)]
+            run_ids = [item[len(RUN_ENV_PREFIX) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(RUN_ENV_PREFIX)]
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             words = file.read().decode(errors="replace").split("\0")
         with open(f"/proc/{pid}/stat", "rb") as file:
@@ -49,14 +49,14 @@ def _whose(pid: int) -> list[tuple[str, str]]:
                 return []
     except OSError:
         return []
-    ours = [re.fullmatch(rf"{PLACE}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
+    ours = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
     agents = [(match[1], "agents") for match in ours if match]
     return agents or [(mark, "services") for mark in run_ids if re.fullmatch(r"[a-z0-9]+", mark)]
 
 
-def runs() -> set[str]:
+def runs_with_leftovers() -> set[str]:
     """Return the ids of the runs that left a directory or an nftables table."""
-    found = {match[1] for name in os.listdir(PLACE) if (match := NAME.fullmatch(name)) and not os.path.islink(f"{PLACE}/{name}")}
+    found = {match[1] for name in os.listdir(RUNS_FOLDER) if (match := RUN_DIRECTORY_NAME.fullmatch(name)) and not os.path.islink(f"{RUNS_FOLDER}/{name}")}
     nft = shutil.which("nft", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
     if nft is not None:
         listed = subprocess.run([nft, "list", "tables"], capture_output=True, text=True, timeout=10).stdout
@@ -65,24 +65,24 @@ def runs() -> set[str]:
     return found
 
 
-def young(run: str) -> bool:
+def is_starting(run: str) -> bool:
     """Return True if the run has a new directory but no supervisor yet, and so may be starting."""
     try:
         return (
-            not os.path.exists(f"{PLACE}/splitbrain-{run}/keeper") and time.time() - os.stat(f"{PLACE}/splitbrain-{run}").st_mtime < YOUNG_S
+            not os.path.exists(f"{RUNS_FOLDER}/splitbrain-{run}/keeper") and time.time() - os.stat(f"{RUNS_FOLDER}/splitbrain-{run}").st_mtime < STARTUP_GRACE_S
         )
     except OSError:
         return False
 
 
-def end(pids: list[int], number: int) -> None:
+def signal_and_wait(pids: list[int], number: int) -> None:
     """Send a signal, and wait until the processes are gone."""
     for pid in pids:
         try:
             os.kill(pid, number)
         except ProcessLookupError:
             pass
-    deadline = time.monotonic() + END_S
+    deadline = time.monotonic() + EXIT_TIMEOUT_S
     while any(os.path.exists(f"/proc/{pid}") for pid in pids) and time.monotonic() < deadline:
         time.sleep(0.01)
 
@@ -91,10 +91,10 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
     """Remove the leftovers of one run. Return messages about what was removed and what is left."""
     removed: list[str] = []
     left: list[str] = []
-    end(found["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
+    signal_and_wait(found["agents"], signal.SIGTERM)  # alive only with `all`; they heal before they exit
     if found["services"]:
-        end(found["services"], signal.SIGKILL)
-        survivors = [pid for pid in found["services"] if _whose(pid)]
+        signal_and_wait(found["services"], signal.SIGKILL)
+        survivors = [pid for pid in found["services"] if _runs_of_process(pid)]
         removed += [f"process {pid} of its service" for pid in found["services"] if pid not in survivors]
         left += [f"process {pid} does not die" for pid in survivors]
     done = subprocess.run([sys.executable, "-I", archive, "heal", run], capture_output=True, text=True, timeout=60)
@@ -103,7 +103,7 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
         removed, left = removed + answer["removed"], left + answer["left"]
     except ValueError:
         left.append(f"the agent could not check for its faults: {done.stderr.strip()[-200:]}")
-    directory = f"{PLACE}/splitbrain-{run}"
+    directory = f"{RUNS_FOLDER}/splitbrain-{run}"
     if os.path.isdir(directory) and not os.path.islink(directory):
         shutil.rmtree(directory, ignore_errors=True)
         (left if os.path.exists(directory) else removed).append(f"the directory {directory}")
@@ -112,13 +112,13 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
 
 def main(archive: str, everyone: bool) -> int:
     """Clean up, and print what was done."""
-    seen = processes()
+    seen = processes_by_run()
     no_processes: dict[str, list[int]] = {"services": [], "agents": []}
     removed: list[str] = []
     left: list[str] = []
     living: list[str] = []
-    for run in sorted(runs() | set(seen)):
-        if not everyone and (seen.get(run, no_processes)["agents"] or young(run)):
+    for run in sorted(runs_with_leftovers() | set(seen)):
+        if not everyone and (seen.get(run, no_processes)["agents"] or is_starting(run)):
             living.append(run)
             continue
         gone, remaining = sweep(run, seen.get(run, no_processes), archive)

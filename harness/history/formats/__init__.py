@@ -12,14 +12,14 @@ from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol, cast
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.registry import find, names
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.registry import find, list_registered
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.history import History
 
-HEAD = 4096  # bytes passed to `recognises`
-OF_FILES = {  # name -> module, in order of priority; the last one reports why a file is not a history
+HEAD_BYTES = 4096  # bytes passed to `recognises`
+FILE_FORMATS = {  # name -> module, in order of priority; the last one reports why a file is not a history
     "json": "json_array",
     "jsonl": "jsonl",
     "porcupine": "porcupine",
@@ -31,9 +31,9 @@ OF_FILES = {  # name -> module, in order of priority; the last one reports why a
     "jepsen": "jepsen",
     "edn": "jepsen_edn",
 }
-OF_FOLDERS = {"cobra": "cobra"}
-OF_NUMBERS = frozenset({"txt", "plume", "awdit", "dbcop", "jepsen"})  # binary or numeric, so their encoding is never the problem
-OURS = b'{"splitbrain"'  # how a run's history begins; other packages' formats are not asked about such a file
+FOLDER_FORMATS = {"cobra": "cobra"}
+NON_TEXT_FORMATS = frozenset({"txt", "plume", "awdit", "dbcop", "jepsen"})  # binary or numeric, so their encoding is never the problem
+OWN_HEADER = b'{"splitbrain"'  # how a run's history begins; other packages' formats are not asked about such a file
 
 
 class Format(Protocol):
@@ -48,31 +48,31 @@ class Format(Protocol):
         ...
 
 
-def format_names() -> list[str]:
+def list_format_names() -> list[str]:
     """Return the names that `--format` accepts besides `auto` and files: the built-in ones, then those of other packages."""
-    own = [*OF_FILES, *OF_FOLDERS]
-    return [*own, *(name for name in names("formats") if name not in own)]
+    own = [*FILE_FORMATS, *FOLDER_FORMATS]
+    return [*own, *(name for name in list_registered("formats") if name not in own)]
 
 
-def format_named(name: str) -> Format:
+def load_format(name: str) -> Format:
     """Return the format with this name, or from a user's `FILE.py[:Class]`. Raise HistoryError or UsageError if there is none."""
-    if name in OF_FILES or name in OF_FOLDERS:
-        return cast(Format, import_module(f"splitbrain.harness.history.formats.{(OF_FILES | OF_FOLDERS)[name]}"))
-    if ".py" not in name and name not in names("formats"):
-        available = ", ".join(["auto", *format_names()])
+    if name in FILE_FORMATS or name in FOLDER_FORMATS:
+        return cast(Format, import_module(f"splitbrain.harness.history.formats.{(FILE_FORMATS | FOLDER_FORMATS)[name]}"))
+    if ".py" not in name and name not in list_registered("formats"):
+        available = ", ".join(["auto", *list_format_names()])
         raise HistoryError(f"there is no format {name!r}", way_out=f"choose one of: {available}; or give a file, ./my.py")
     found = find("formats", name)
     return cast(Format, found() if isinstance(found, type) else found)
 
 
-def recognise(head: bytes, folder: bool = False) -> str:
+def detect_format(head: bytes, folder: bool = False) -> str:
     """Return the name of the format that recognises `head`, or "" if none does."""
     if folder:
-        return next((name for name in OF_FOLDERS if format_named(name).recognises(head)), "")
-    head = head[:HEAD]
+        return next((name for name in FOLDER_FORMATS if load_format(name).recognises(head)), "")
+    head = head[:HEAD_BYTES]
     # plugins go first, since some built-in formats accept any JSON or EDN
-    for name in names("formats") if not head.startswith(OURS) else ():
+    for name in list_registered("formats") if not head.startswith(OWN_HEADER) else ():
         with suppress(Exception):  # a broken plugin must not block other formats; its error shows when it is named
-            if name not in OF_FILES and format_named(name).recognises(head):
+            if name not in FILE_FORMATS and load_format(name).recognises(head):
                 return name
-    return next((name for name in OF_FILES if format_named(name).recognises(head)), "")
+    return next((name for name in FILE_FORMATS if load_format(name).recognises(head)), "")

@@ -9,16 +9,16 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import SESSIONS, refuse_objects
-from splitbrain.harness.history.saved import as_text
-from splitbrain.harness.history.sessions import SessionTxn, history_of
-from splitbrain.harness.op import OK
+from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
+from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history
+from splitbrain.harness.core.op import OK
 
-LARGE = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
+MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 _LINE = re.compile(rb"([rw])[ \t]+(\d{1,18})[ \t]+(\d{1,18})")
-_RULE = re.compile(rb"-+|=+")
+_SEPARATOR = re.compile(rb"-+|=+")
 
 
 def recognises(head: bytes) -> bool:
@@ -28,19 +28,19 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, as columns if the file is large."""
-    return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
+    return (read_large(path, data) if len(data) >= MIN_COLUMN_BYTES else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
-    from splitbrain.harness.history.session_columns import read_awdit
+    from splitbrain.harness.history.arrays.session_columns import read_awdit
 
-    return read_awdit(data, lambda: read_lines(path, as_text(path, data[:])))
+    return read_awdit(data, lambda: read_lines(path, normalize_text(path, data[:])))
 
 
 def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line. Sessions are numbered in order."""
-    refuse_objects(path, data, SESSIONS)
+    check_fits_as_objects(path, data, SESSION_FACTOR)
     txns: list[SessionTxn] = []
     session, ended = 0, True
     for number, line in enumerate(data.split(b"\n"), 1):
@@ -53,11 +53,11 @@ def read_lines(path: Path, data: bytes) -> History:
                 txns.append(SessionTxn(session, OK, []))
                 ended = False
             txns[-1].mops.append([match[1].decode(), int(match[2]), int(match[3])])
-        elif _RULE.fullmatch(line):
+        elif _SEPARATOR.fullmatch(line):
             ended = True
             if line.startswith(b"=") and txns and txns[-1].session == session:
                 session += 1
         else:
             message = f"{path}, line {number}: not a micro-op: {line[:60].decode(errors='replace')!r}"
             raise HistoryError(message, way_out="lines look like `w key value` or `r key value`; ----- ends a transaction, ===== a session")
-    return history_of(txns)
+    return build_session_history(txns)

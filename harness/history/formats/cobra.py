@@ -19,17 +19,17 @@ from pathlib import Path
 from struct import Struct
 from typing import NoReturn
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.sessions import SessionTxn, history_of
-from splitbrain.harness.op import OK
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history
+from splitbrain.harness.core.op import OK
 
-LARGE = 250_000  # bytes; smaller logs are read faster record by record than the kernels are loaded
+MIN_COLUMN_BYTES = 250_000  # bytes; smaller logs are read faster record by record than the kernels are loaded
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF
-MARKS = frozenset({INITIAL, NULL})
+INITIAL_MARKERS = frozenset({INITIAL, NULL})
 _NAME = re.compile(r"T(\d+)\.log")
 _FIELDS = {ord("S"): Struct(">Q"), ord("C"): Struct(">Q"), ord("W"): Struct(">3Q"), ord("R"): Struct(">4Q")}
-_WAY_OUT = "give the folder of logs as Cobra wrote it: records S, W, R, C with fields of 8 bytes"
+_HINT = "give the folder of logs as Cobra wrote it: records S, W, R, C with fields of 8 bytes"
 
 
 def recognises(head: bytes) -> bool:
@@ -40,20 +40,20 @@ def recognises(head: bytes) -> bool:
 def read(path: Path, data: bytes) -> History:
     """Return the history, as columns if the logs are large. Sessions are numbered by their file names."""
     names = {int(match[1]): entry for entry in path.iterdir() if (match := _NAME.fullmatch(entry.name)) is not None}
-    logs = [(session, names[session], _bytes(names[session])) for session in sorted(names)]
+    logs = [(session, names[session], _read_file(names[session])) for session in sorted(names)]
     history = None
-    if sum(len(log) for _, _, log in logs) >= LARGE:
-        from splitbrain.harness.history.session_columns import read_cobra
+    if sum(len(log) for _, _, log in logs) >= MIN_COLUMN_BYTES:
+        from splitbrain.harness.history.arrays.session_columns import read_cobra
 
         history = read_cobra([(session, log) for session, _, log in logs], lambda: read_logs(path, logs))
     return history or read_logs(path, logs)
 
 
-def _bytes(log: Path) -> bytes:
+def _read_file(log: Path) -> bytes:
     try:
         return log.read_bytes()
     except OSError as error:
-        raise HistoryError(f"{log} cannot be read: {error.strerror or error}", way_out=_WAY_OUT) from error
+        raise HistoryError(f"{log} cannot be read: {error.strerror or error}", way_out=_HINT) from error
 
 
 def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
@@ -62,16 +62,16 @@ def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
     writers: dict[int, int] = {}  # write id -> transaction
     claims: list[tuple[int, int, list[object]]] = []  # for each read: the transaction and write id that it names, and the micro-op
     for session, log, content in logs:
-        txns += _session(log, content, session, writers, claims)
+        txns += _parse_session(log, content, session, writers, claims)
     if not txns:
-        raise HistoryError(f"{path} has no transaction in its logs", way_out=_WAY_OUT)
+        raise HistoryError(f"{path} has no transaction in its logs", way_out=_HINT)
     for writer, write_id, mop in claims:
         if writers.get(write_id, writer) != writer:
             mop[2] = [writer, write_id]  # a value that was never written: that transaction has no such write
-    return history_of(txns)
+    return build_session_history(txns)
 
 
-def _session(
+def _parse_session(
     log: Path, data: bytes, session: int, writers: dict[int, int], claims: list[tuple[int, int, list[object]]]
 ) -> list[SessionTxn]:
     txns: list[SessionTxn] = []
@@ -79,43 +79,43 @@ def _session(
     while at < len(data):
         fields = _FIELDS.get(data[at])
         if fields is None:
-            _refuse(log, at, f"a record must begin with S, W, R or C, not with byte {data[at]:#04x}")
+            _fail(log, at, f"a record must begin with S, W, R or C, not with byte {data[at]:#04x}")
         if at + 1 + fields.size > len(data):
-            _refuse(log, at, f"a record {chr(data[at])} needs {1 + fields.size} bytes, only {len(data) - at} are left")
+            _fail(log, at, f"a record {chr(data[at])} needs {1 + fields.size} bytes, only {len(data) - at} are left")
         kind, values = chr(data[at]), fields.unpack_from(data, at + 1)
         if (kind == "S") != (open_ < 0):
-            _refuse(log, at, f"record {kind} {'inside' if kind == 'S' else 'outside'} a transaction")
+            _fail(log, at, f"record {kind} {'inside' if kind == 'S' else 'outside'} a transaction")
         if kind == "S":
             open_ = values[0]
             txns.append(SessionTxn(session, OK, []))
         elif kind == "C":
             if values[0] != open_:
-                _refuse(log, at, f"transaction {open_:#x} began, but {values[0]:#x} commits")
+                _fail(log, at, f"transaction {open_:#x} began, but {values[0]:#x} commits")
             open_ = -1
         elif kind == "W":
             writers[values[0]] = open_
             txns[-1].mops.append(["w", values[1], values[0]])
         else:
-            txns[-1].mops.append(_read(log, at, values, claims))
+            txns[-1].mops.append(_parse_read(log, at, values, claims))
         at += 1 + fields.size
     if open_ >= 0:
-        _refuse(log, at, f"the log ends within transaction {open_:#x}: a record C was expected")
+        _fail(log, at, f"the log ends within transaction {open_:#x}: a record C was expected")
     return txns
 
 
-def _read(log: Path, at: int, values: tuple[int, ...], claims: list[tuple[int, int, list[object]]]) -> list[object]:
+def _parse_read(log: Path, at: int, values: tuple[int, ...], claims: list[tuple[int, int, list[object]]]) -> list[object]:
     writer, write_id, key, _ = values
-    if (writer in MARKS) != (write_id in MARKS):
-        _refuse(
+    if (writer in INITIAL_MARKERS) != (write_id in INITIAL_MARKERS):
+        _fail(
             log,
             at,
             f"a read names transaction {writer:#x} and write {write_id:#x}: either both or neither must be the mark of the initial state",
         )
-    mop: list[object] = ["r", key, None if writer in MARKS else write_id]
-    if writer not in MARKS:
+    mop: list[object] = ["r", key, None if writer in INITIAL_MARKERS else write_id]
+    if writer not in INITIAL_MARKERS:
         claims.append((writer, write_id, mop))
     return mop
 
 
-def _refuse(log: Path, at: int, what: str) -> NoReturn:
-    raise HistoryError(f"{log}, byte {at}: {what}", way_out=_WAY_OUT)
+def _fail(log: Path, at: int, what: str) -> NoReturn:
+    raise HistoryError(f"{log}, byte {at}: {what}", way_out=_HINT)

@@ -15,57 +15,57 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.edn import EdnError
-from splitbrain.harness.history.edn_quick import values
-from splitbrain.harness.history.formats.raw import NAMES, Raw, drop_half_number, ops_of, python_value
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.edn import EdnError
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, drop_truncated_number, convert_raw_ops, parse_python_value
 from splitbrain.harness.history.history import History
 
 _DELIMITERS = (",", ";", "\t")
-_ABOVE = 20  # maximum number of rows up to the header
-_NOTHING = frozenset({"", "null", "nil", "none", "nan", "n/a"})
-_TEXTS = frozenset({"type", "time", "process", "index", "f", "node"})
-_NUMBERS = frozenset({"index", "process", "key", "value"})
-_WORDS: dict[str, bool] = {"true": True, "false": False}
+_MAX_HEADER_ROW = 20  # maximum number of rows up to the header
+_NULL_WORDS = frozenset({"", "null", "nil", "none", "nan", "n/a"})
+_TEXT_COLUMNS = frozenset({"type", "time", "process", "index", "f", "node"})
+_NUMBER_COLUMNS = frozenset({"index", "process", "key", "value"})
+_BOOLEANS: dict[str, bool] = {"true": True, "false": False}
 _ROUNDED = re.compile(r"-?\d([.,]\d+)?E\+\d+")
 # Integers as a spreadsheet formats them, with thousands separators or a trailing ,00. Keyed by the table's decimal separator.
-_WHOLE = {
+_FORMATTED_INTEGER = {
     ",": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[. '\u00a0\u202f]\d{3})+))(?:,00?)?"),
     ".": re.compile(r"(-?(?:\d+|[1-9]\d{0,2}(?:[, '\u00a0\u202f]\d{3})+))(?:[.,]00?)?"),
 }
 _HAS_POINT = re.compile(r"(?:^|;)-?\d+\.(?:\d\d?|\d{4,})(?:;|\r?$)", re.MULTILINE)  # a cell whose point is certainly decimal
 _COMMA_DECIMAL = re.compile(r"(\d+|\d{1,3}(\.\d{3})+)(,\d+)?", re.ASCII)  # 1234,5 or 1.234,5
 _POINT_DECIMAL = re.compile(r"(\d+|[1-9]\d{0,2}(,\d{3})+)(\.\d+)?", re.ASCII)  # 1234.5 or 1,234.5
-_BLANKS = re.compile("(?<=\\d)[ '\u00a0\u202f](?=\\d{3}(?!\\d))")  # other separators of thousands
+_THOUSANDS_SEPARATOR = re.compile("(?<=\\d)[ '\u00a0\u202f](?=\\d{3}(?!\\d))")  # other separators of thousands
 
 
 def recognises(head: bytes) -> bool:
     """Return whether one of the first lines is a header."""
-    return _header(head.decode(errors="replace").split("\n")) is not None
+    return _find_header(head.decode(errors="replace").split("\n")) is not None
 
 
-def _header(lines: Sequence[str]) -> tuple[int, str] | None:
+def _find_header(lines: Sequence[str]) -> tuple[int, str] | None:
     """Return (the index of the header line, its delimiter), or None if there is no header."""
-    for number, line in enumerate(lines[:_ABOVE]):
+    for number, line in enumerate(lines[:_MAX_HEADER_ROW]):
         for delimiter in _DELIMITERS:
-            names = set(map(_name, line.split(delimiter)))
-            if "type" in names and len(names & NAMES) >= 3:
+            names = set(map(_normalize_name, line.split(delimiter)))
+            if "type" in names and len(names & FIELD_NAMES) >= 3:
                 return number, delimiter
     return None
 
 
-def _name(cell: str) -> str:
+def _normalize_name(cell: str) -> str:
     return cell.strip().strip('"').strip().lstrip(":").lower()
 
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, with one operation per row. An incomplete last row is dropped with a note."""
     text = data.decode()
-    found = _header(text[: 1 << 16].split("\n"))
+    found = _find_header(text[: 1 << 16].split("\n"))
     if found is None:
         raise HistoryError(f"{path} has no row with the names of its columns", way_out="name them: index,time,process,type,f,value")
     above, delimiter = found
-    integer_pattern = _WHOLE["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
+    integer_pattern = _FORMATTED_INTEGER["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
     import csv  # imported here and below, since this module is loaded for every EDN file
     import io
 
@@ -73,32 +73,32 @@ def read(path: Path, data: bytes) -> History:
     rows = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
     names: list[str] = []
     known: list[tuple[int, str]] = []  # columns that we read
-    raws: list[Raw] = []
+    raws: list[RawOp] = []
     notes: list[str] = []
     last, begin = text.count("\n") + 1, 1
     try:
         for row in rows:
             if rows.line_num > above and any(map(str.strip, row)):
                 if not names:
-                    names = list(map(_name, row))
-                    known = [(i, name) for i, name in enumerate(names) if name in NAMES]
+                    names = list(map(_normalize_name, row))
+                    known = [(i, name) for i, name in enumerate(names) if name in FIELD_NAMES]
                 elif len(row) < len(names) and begin == last:
                     raise csv.Error("it ends too early")
                 else:
-                    raws.append(_operation({name: row[i].strip() for i, name in known if i < len(row)}, integer_pattern))
+                    raws.append(_parse_row({name: row[i].strip() for i, name in known if i < len(row)}, integer_pattern))
             begin = rows.line_num + 1
     except (csv.Error, ValueError, msgspec.ValidationError) as error:
         if begin != last or not raws:
             raise HistoryError(f"{path}, line {begin}: not an operation: {error}", way_out="fix or remove that row") from error
         notes.append(f"the last line ({last}) is incomplete and was dropped")
-    drop_half_number(raws, text, notes)
-    _read_times(path, raws, delimiter)
-    return History(ops_of(path, raws, 0), {}, notes)
+    drop_truncated_number(raws, text, notes)
+    _normalize_times(path, raws, delimiter)
+    return History(convert_raw_ops(path, raws, 0), {}, notes)
 
 
-def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
+def _normalize_times(path: Path, raws: Sequence[RawOp], delimiter: str) -> None:
     """Normalize numeric times, using the decimal separator that fits all of them. Raise HistoryError if that is ambiguous."""
-    timed = [(raw, _BLANKS.sub("", raw.time)) for raw in raws if isinstance(raw.time, str)]
+    timed = [(raw, _THOUSANDS_SEPARATOR.sub("", raw.time)) for raw in raws if isinstance(raw.time, str)]
     comma, point = (all(pattern.fullmatch(time) for _, time in timed) for pattern in (_COMMA_DECIMAL, _POINT_DECIMAL))
     if comma and point:  # no separator, or always three digits after it
         unclear = next((time for _, time in timed if "," in time), "")
@@ -114,37 +114,37 @@ def _read_times(path: Path, raws: Sequence[Raw], delimiter: str) -> None:
         raw.time = f"{text}.0" if seconds and "." not in text else text
 
 
-def _operation(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> Raw:
+def _parse_row(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> RawOp:
     """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid."""
     if not cells.get("type"):
         raise ValueError("it has no type")
     for name, cell in cells.items():
-        if name in _NUMBERS and not cell.isdigit() and (number := integer_pattern.fullmatch(cell)):
+        if name in _NUMBER_COLUMNS and not cell.isdigit() and (number := integer_pattern.fullmatch(cell)):
             cells[name] = cell = re.sub(r"[^-\d]", "", number[1])
-        if name not in _TEXTS:
-            cells[name] = _value(cell)
-        elif not cell or (name not in ("type", "f") and cell.lower() in _NOTHING):
+        if name not in _TEXT_COLUMNS:
+            cells[name] = _parse_cell(cell)
+        elif not cell or (name not in ("type", "f") and cell.lower() in _NULL_WORDS):
             cells[name] = None
     if isinstance(cells.get("index"), str) and re.fullmatch(r"\d+\.0+", cells["index"]):
         cells["index"] = cells["index"].partition(".")[0]
     if cells.get("key") is None:
         cells.pop("key", None)
-    return msgspec.convert(cells, Raw, strict=False)
+    return msgspec.convert(cells, RawOp, strict=False)
 
 
-def _value(cell: str) -> Any:
+def _parse_cell(cell: str) -> Any:
     """Return the value of a cell. Raise ValueError for a rounded number or a malformed list."""
     if cell.isascii() and cell.isdigit() and (cell[0] != "0" or len(cell) == 1):
         return int(cell)
     if _ROUNDED.fullmatch(cell):
         raise ValueError(f"{cell} is a number that a spreadsheet rounded: save the column as text")
-    if cell.lower() in _NOTHING:
+    if cell.lower() in _NULL_WORDS:
         return None
-    if cell.lower() in _WORDS:
-        return _WORDS[cell.lower()]
-    for parse in (loads, python_value, _edn) if cell[0] in "[{(#:\"'" else (loads,):
+    if cell.lower() in _BOOLEANS:
+        return _BOOLEANS[cell.lower()]
+    for parse in (loads, parse_python_value, _parse_edn) if cell[0] in "[{(#:\"'" else (loads,):
         try:
-            return _whole(parse(cell))
+            return _normalize_value(parse(cell))
         except (ValueError, SyntaxError, MemoryError, RecursionError):
             continue
     if cell[0] in "[{(":
@@ -152,20 +152,20 @@ def _value(cell: str) -> Any:
     return cell
 
 
-def _edn(cell: str) -> Any:
+def _parse_edn(cell: str) -> Any:
     try:
-        (value,) = values(cell.encode())
+        (value,) = parse_edn_values(cell.encode())
     except EdnError as error:
         raise ValueError from error
     return value
 
 
-def _whole(value: Any) -> Any:
+def _normalize_value(value: Any) -> Any:
     """Convert a value to JSON types, and whole floats (2.0) to integers."""
     if isinstance(value, list | tuple):
-        return list(map(_whole, value))
+        return list(map(_normalize_value, value))
     if isinstance(value, set | frozenset):
-        return sorted(map(_whole, value), key=str)
+        return sorted(map(_normalize_value, value), key=str)
     if isinstance(value, dict):
-        return {str(name): _whole(item) for name, item in value.items()}
+        return {str(name): _normalize_value(item) for name, item in value.items()}
     return int(value) if isinstance(value, float) and value.is_integer() else value

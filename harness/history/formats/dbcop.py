@@ -15,32 +15,32 @@ from pathlib import Path
 from struct import Struct
 from typing import NoReturn
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import SESSIONS, refuse_objects
-from splitbrain.harness.history.sessions import SessionTxn, history_of, initial_zero
-from splitbrain.harness.op import FAIL, OK
+from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history, mark_initial_reads
+from splitbrain.harness.core.op import FAIL, OK
 
 _EVENT, _U64 = Struct("<?QQ?"), Struct("<Q")
 _DATE = re.compile(rb"\d{4}-\d\d-\d\d[T ]")
-PARAMS = 40  # bytes of the five numbers at the start
-_WAY_OUT = "give the file as dbcop wrote it (history.bincode), complete"
+PARAMS_BYTES = 40  # bytes of the five numbers at the start
+_HINT = "give the file as dbcop wrote it (history.bincode), complete"
 
 
 def recognises(head: bytes) -> bool:
     """Return whether a date follows the five numbers and the first string."""
-    if len(head) < PARAMS + 16:
+    if len(head) < PARAMS_BYTES + 16:
         return False
-    date = PARAMS + 8 + _U64.unpack_from(head, PARAMS)[0]
+    date = PARAMS_BYTES + 8 + _U64.unpack_from(head, PARAMS_BYTES)[0]
     return date + 18 <= len(head) and 10 <= _U64.unpack_from(head, date)[0] <= 64 and _DATE.match(head, date + 8) is not None
 
 
 def read(path: Path, data: bytes) -> History:
     """Return the history. Sessions are numbered in order."""
-    refuse_objects(path, data, SESSIONS)
+    check_fits_as_objects(path, data, SESSION_FACTOR)
     txns = _Cursor(path, data).read_transactions()
-    initial_zero(txns)
-    return history_of(txns)
+    mark_initial_reads(txns)
+    return build_session_history(txns)
 
 
 class _Cursor:
@@ -50,7 +50,7 @@ class _Cursor:
         self.path, self.data, self.at = path, data, 0
 
     def read_transactions(self) -> list[SessionTxn]:
-        self.skip(PARAMS, "five numbers")
+        self.skip(PARAMS_BYTES, "five numbers")
         for what in ("info", "start", "end"):
             self.skip(self.read_u64(f"the length of {what}"), what)
         txns: list[SessionTxn] = []
@@ -101,4 +101,4 @@ class _Cursor:
         self.at += length
 
     def fail(self, what: str) -> NoReturn:
-        raise HistoryError(f"{self.path}, byte {self.at}: {what}", way_out=_WAY_OUT)
+        raise HistoryError(f"{self.path}, byte {self.at}: {what}", way_out=_HINT)

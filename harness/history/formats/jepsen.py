@@ -18,6 +18,6 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, with a note if the run crashed and operations may be missing."""
-    from splitbrain.harness.history.jepsen_run import read as read_run
+    from splitbrain.harness.history.jepsen.jepsen_run import read as read_run
 
     return read_run(path, data)

@@ -14,27 +14,27 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.apart import marked
-from splitbrain.harness.history.columns import LARGE as LARGE_COLUMNS
-from splitbrain.harness.history.columns import AllLines, LazyOps, read_columns
-from splitbrain.harness.history.edn import EdnError, plain_to_json
-from splitbrain.harness.history.edn_lines import raws_of_lines
-from splitbrain.harness.history.edn_quick import values
-from splitbrain.harness.history.formats.raw import LOOSE, STRICT, has_beside, ops_of, raw_of, regular
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES as LARGE_COLUMNS
+from splitbrain.harness.history.arrays.columns import ColumnsWithNemesis, LazyOps, read_columns
+from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
+from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, has_extra_fields, convert_raw_ops, to_raw_op, needs_no_filling
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.lines import RECORD
-from splitbrain.harness.history.memory import refuse_objects
-from splitbrain.harness.history.pieces import WINDOW, last_line
-from splitbrain.harness.history.saved import as_text
-from splitbrain.harness.history.txn_columns import LARGE, read_txn_columns
-from splitbrain.harness.op import Op
+from splitbrain.harness.history.arrays.line_decoding import RECORD_PREFIX
+from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, find_last_line
+from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES, read_txn_columns
+from splitbrain.harness.core.op import Op
 
 HEADER = b"; splitbrain "
 NEWLINE = b"\n"
-REWRITTEN = 8_000_000  # below this, rewriting as JSON in Python is faster than loading the kernel
-_TORN = "the last line ({}) is incomplete and was dropped"
-BEGINS = re.compile(rb"\n[ \t]*[{#]")  # for operations that span several lines
+MAX_PYTHON_REWRITE_BYTES = 8_000_000  # below this, rewriting as JSON in Python is faster than loading the kernel
+_TRUNCATED_NOTE = "the last line ({}) is incomplete and was dropped"
+OP_START = re.compile(rb"\n[ \t]*[{#]")  # for operations that span several lines
 
 
 def recognises(head: bytes) -> bool:
@@ -49,19 +49,19 @@ def read(path: Path, data: bytes, arrays: bool = True) -> History:
         first, _, data = data.partition(NEWLINE)
         with suppress(msgspec.DecodeError):  # another comment
             header = msgspec.json.decode(first[len(HEADER) :], type=dict[str, Any])
-    history = (read_large(path, data) if arrays else None) or _read_whole(path, data)
+    history = (read_large(path, data) if arrays else None) or _read_general(path, data)
     history.header |= header
     return history
 
 
-def _read_whole(path: Path, data: bytes) -> History:
+def _read_general(path: Path, data: bytes) -> History:
     """Return the history as objects, dropping a truncated last line with a note."""
-    if data.startswith(RECORD):
-        data = data.replace(RECORD, b"{")
-    end = _before_torn_line(data)
-    history = _read_all(path, data[:end])
+    if data.startswith(RECORD_PREFIX):
+        data = data.replace(RECORD_PREFIX, b"{")
+    end = _find_complete_end(data)
+    history = _parse_ops(path, data[:end])
     if end < len(data):
-        history.notes.append(_TORN.format(data.count(NEWLINE) + 1))
+        history.notes.append(_TRUNCATED_NOTE.format(data.count(NEWLINE) + 1))
     return history
 
 
@@ -70,61 +70,61 @@ def read_every_op(path: Path, data: bytes) -> History:
     return read(path, data, arrays=False)
 
 
-def _before_torn_line(data: bytes) -> int:
+def _find_complete_end(data: bytes) -> int:
     """Return the start of the last line if it is a truncated operation, else the length of the text."""
     start = data.rfind(NEWLINE) + 1
-    if data[start : start + 1] not in (b"{", b"#") or not data[max(0, start - WINDOW) : start].rstrip().endswith(b"}"):
+    if data[start : start + 1] not in (b"{", b"#") or not data[max(0, start - SAMPLE_BYTES) : start].rstrip().endswith(b"}"):
         return len(data)
     try:
-        return len(data) if any(isinstance(value, dict) for value in values(data[start:])) else start
+        return len(data) if any(isinstance(value, dict) for value in parse_edn_values(data[start:])) else start
     except EdnError as error:
-        return start if error.torn in (0, len(RECORD) - 1) else len(data)
+        return start if error.torn in (0, len(RECORD_PREFIX) - 1) else len(data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history with columns, or None if it is small or a line is unusual. `data` is bytes or a memory map."""
-    if len(data) < LARGE or (data[:2] != b"{:" and data[: len(RECORD)] != RECORD):
+    if len(data) < MIN_TXN_COLUMN_BYTES or (data[:2] != b"{:" and data[: len(RECORD_PREFIX)] != RECORD_PREFIX):
         return None
 
     def read_all_ops() -> Sequence[Op]:
-        return _read_whole(path, as_text(path, data[:])).ops
+        return _read_general(path, normalize_text(path, data[:])).ops
 
-    complete = _before_torn_line(data)
-    end = min(complete, last_line(data)[1])
+    complete = _find_complete_end(data)
+    end = min(complete, find_last_line(data)[1])
     if (columns := read_columns(data, 0, end) if len(data) >= LARGE_COLUMNS else None) is not None:
-        history = History(LazyOps(AllLines(columns), read_all_ops), columns=columns)
+        history = History(LazyOps(ColumnsWithNemesis(columns), read_all_ops), columns=columns)
     elif (txns := read_txn_columns(data, 0, end, edn=True, ours=False)) is not None:
         history = History(LazyOps(txns, read_all_ops))
         history.txns = txns
     else:
         return None
     if complete < len(data):
-        history.notes.append(_TORN.format(len(history) + 1))
+        history.notes.append(_TRUNCATED_NOTE.format(len(history) + 1))
     return history
 
 
-def _read_all(path: Path, data: bytes) -> History:
+def _parse_ops(path: Path, data: bytes) -> History:
     """Parse all operations. Raise HistoryError, with the line or operation number, for an invalid one."""
-    refuse_objects(path, data)
-    rewritten = plain_to_json(data) if data[:2] == b"{:" and len(data) < REWRITTEN else None
+    check_fits_as_objects(path, data)
+    rewritten = rewrite_as_json(data) if data[:2] == b"{:" and len(data) < MAX_PYTHON_REWRITE_BYTES else None
     if rewritten is not None:
         try:
-            ops: list[Op] = STRICT.decode_lines(rewritten)
-            if not has_beside(rewritten) and regular(ops, False):
+            ops: list[Op] = STRICT_DECODER.decode_lines(rewritten)
+            if not has_extra_fields(rewritten) and needs_no_filling(ops, False):
                 return History(ops)
         except (msgspec.DecodeError, UnicodeDecodeError):
             pass
         try:
-            return History(ops_of(path, LOOSE.decode_lines(rewritten), 0))
+            return History(convert_raw_ops(path, LOOSE_DECODER.decode_lines(rewritten), 0))
         except (msgspec.DecodeError, UnicodeDecodeError):
             pass  # not as simple as it looked: use the parser
-    if data[:2] == b"{:" and len(data) >= LARGE and (raws := raws_of_lines(data)) is not None:
-        return History(ops_of(path, raws, 0))
+    if data[:2] == b"{:" and len(data) >= MIN_TXN_COLUMN_BYTES and (raws := read_edn_lines(data)) is not None:
+        return History(convert_raw_ops(path, raws, 0))
     notes: list[str] = []
-    items = _items(path, data, notes)
+    items = _parse_items(path, data, notes)
     # Some strings equal keywords. Parse again with those quoted, and take only the keys and values from that.
-    if (quoted := marked(data)) is not data:
-        for item, other in zip(items, _items(path, quoted, []), strict=True):
+    if (quoted := quote_ambiguous_strings(data)) is not data:
+        for item, other in zip(items, _parse_items(path, quoted, []), strict=True):
             if isinstance(item, dict):
                 item.update({name: other[name] for name in ("key", "value") if name in other})
     raws = []
@@ -133,19 +133,19 @@ def _read_all(path: Path, data: bytes) -> History:
             message = f"{path}, operation {i}: {str(item)[:40]!r} is not an operation, and no other format recognises the file"
             raise HistoryError(message, way_out="`splitbrain list formats` shows examples of histories; select one with --format")
         try:
-            raws.append(raw_of(item))
+            raws.append(to_raw_op(item))
         except msgspec.ValidationError as error:
             hint = "each operation is a map with :type, :f, :value, :process"
             raise HistoryError(f"{path}, operation {i}: {error}", way_out=hint) from error
-    return History(ops_of(path, raws, 0), {}, notes)
+    return History(convert_raw_ops(path, raws, 0), {}, notes)
 
 
-def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
+def _parse_items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     """Return the top-level values, or the elements of a single vector. A truncated end is dropped with a note."""
     try:
-        items = values(data)
+        items = parse_edn_values(data)
     except EdnError as error:
-        items, torn = _before_torn_end(data, error.torn)
+        items, torn = _parse_before_truncation(data, error.torn)
         if not items:
             line = data.count(NEWLINE, 0, error.offset) + 1
             hint = "a history is EDN maps, JSON objects, a table or a log of Jepsen; select the format with --format"
@@ -154,15 +154,15 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     return items[0] if len(items) == 1 and isinstance(items[0], list) else items
 
 
-def _before_torn_end(data: bytes, torn: int) -> tuple[list[Any], int]:
+def _parse_before_truncation(data: bytes, torn: int) -> tuple[list[Any], int]:
     """Return (the values before the truncated operation, its start), or ([], 0) if the error is not a truncation."""
     if torn < 0:
         return [], 0
     in_vector = data[torn : torn + 1] == b"["
-    last = max((match.end() - 1 for match in BEGINS.finditer(data, torn)), default=torn)
+    last = max((match.end() - 1 for match in OP_START.finditer(data, torn)), default=torn)
     if (last != torn and not in_vector) or data.find(NEWLINE, last) == len(data) - 1:  # a complete line is invalid, not cut off
         return [], 0
     try:
-        return values(data[:last] + (b"]" if in_vector else b"")), last
+        return parse_edn_values(data[:last] + (b"]" if in_vector else b"")), last
     except EdnError:
         return [], 0

@@ -12,14 +12,14 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.formats.raw import Raw, is_torn, ops_of, raw_of
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.raw_ops import RawOp, is_truncated_json, convert_raw_ops, to_raw_op
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import refuse_objects
+from splitbrain.harness.core.util.memory import check_fits_as_objects
 
-_ARRAY = msgspec.json.Decoder(list[Raw], strict=False)
+_ARRAY = msgspec.json.Decoder(list[RawOp], strict=False)
 _LAST_COMMA = re.compile(rb",\s*\]\s*\Z")
-MOST_CUT = 30  # closing braces, from the end, after which a truncated array is tentatively closed
+MAX_REPAIR_ATTEMPTS = 30  # closing braces, from the end, after which a truncated array is tentatively closed
 
 
 def recognises(head: bytes) -> bool:
@@ -29,26 +29,26 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history. Of a truncated array, return the complete operations, with a note."""
-    refuse_objects(path, data)
+    check_fits_as_objects(path, data)
     with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
-        return History(ops_of(path, _ARRAY.decode(data), 0))
+        return History(convert_raw_ops(path, _ARRAY.decode(data), 0))
     notes: list[str] = []
     data = _LAST_COMMA.sub(b"]", data)
     raws = []
-    for number, item in enumerate(_items(path, data, notes)):
+    for number, item in enumerate(_decode_items(path, data, notes)):
         try:
-            raws.append(raw_of(item))
+            raws.append(to_raw_op(item))
         except msgspec.ValidationError as error:
             message = f"{path} is not a JSON array of operations: element {number}: {error}"
             raise HistoryError(message, way_out='each element is an object with "type", "f", "value", "process"') from error
-    return History(ops_of(path, raws, 0), {}, notes)
+    return History(convert_raw_ops(path, raws, 0), {}, notes)
 
 
-def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
+def _decode_items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     try:
         items = msgspec.json.decode(data)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        if repaired := _without_torn_end(data):
+        if repaired := _close_truncated_array(data):
             notes.append("the array is incomplete: everything after its last complete operation was dropped")
             return list(msgspec.json.decode(repaired))
         hint = "add a ] after its last operation" if "truncated" in str(error) else "fix the file, or select its format"
@@ -58,12 +58,12 @@ def _items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
     return items
 
 
-def _without_torn_end(data: bytes) -> bytes:
+def _close_truncated_array(data: bytes) -> bytes:
     """Return the array closed after its last complete element, or b"" if it is not truncated or has no such element."""
-    if data.endswith(b"\n") or not is_torn(data):
+    if data.endswith(b"\n") or not is_truncated_json(data):
         return b""
     end = len(data)
-    for _ in range(MOST_CUT):
+    for _ in range(MAX_REPAIR_ATTEMPTS):
         end = data.rfind(b"}", 0, end)
         if end < 0:
             return b""

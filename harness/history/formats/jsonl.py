@@ -14,35 +14,24 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.columns import LARGE, AllLines, LazyOps, read_columns
-from splitbrain.harness.history.formats.raw import (
-    LOOSE,
-    STRICT,
-    Raw,
-    has_beside,
-    is_spelled_usually,
-    is_torn,
-    ops_of,
-    python_value,
-    raw_of,
-    regular,
-)
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES, ColumnsWithNemesis, LazyOps, read_columns
+from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, RawOp, has_extra_fields, has_standard_names, is_truncated_json, convert_raw_ops, parse_python_value, to_raw_op, needs_no_filling
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import refuse_objects
-from splitbrain.harness.history.pieces import last_line
-from splitbrain.harness.history.saved import as_text
-from splitbrain.harness.history.txn_columns import LARGE as LARGE_TXNS
-from splitbrain.harness.history.txn_columns import read_txn_columns
-from splitbrain.harness.op import Op
+from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.history.arrays.pieces import find_last_line
+from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES as LARGE_TXNS
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.core.op import Op
 
 if TYPE_CHECKING:
-    from splitbrain.harness.history.run_lines import RunLines
+    from splitbrain.harness.history.arrays.run_lines import RunLines
 
-LONG_RUN = 16_000_000  # a shorter run is checked in a second anyway
+MIN_LONG_RUN_BYTES = 16_000_000  # a shorter run is checked in a second anyway
 _OBJECT = json.JSONDecoder()
 _BLANK = re.compile(rb"\s*")
-_BETWEEN = re.compile(r"[\s,]*")
+_SEPARATOR = re.compile(r"[\s,]*")
 
 
 def recognises(head: bytes) -> bool:
@@ -52,7 +41,7 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history. If it is large and has no unusual line, it has columns and its ops are decoded on demand."""
-    if len(data) >= min(LARGE, LARGE_TXNS):
+    if len(data) >= min(MIN_COLUMN_BYTES, LARGE_TXNS):
         history = read_large(path, data)
         if history is not None:
             return history
@@ -76,25 +65,25 @@ def read_large(path: Path, data: bytes) -> History | None:
             return None
 
     def read_all_ops() -> Sequence[Op]:
-        return _read_lines(path, as_text(path, data[:])).ops
+        return _read_lines(path, normalize_text(path, data[:])).ops
 
-    if header.get("workload") == "set" and (lines := _long_run(data, begin, header)) is not None:  # the set checker needs no other columns
+    if header.get("workload") == "set" and (lines := _read_long_run(data, begin, header)) is not None:  # the set checker needs no other columns
         history = History(LazyOps(lines, read_all_ops), header)
         history.lines = lines
         return history
-    last, end = last_line(data)
+    last, end = find_last_line(data)
     truncated = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
     # in a truncated file, the general reader fills in missing values even if it is ours
     end, ours = last if truncated else end, bool(header) and not truncated
-    if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= LARGE else None) is not None:
+    if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= MIN_COLUMN_BYTES else None) is not None:
         if "run" in header and columns.odd:  # the checkers of a run's faults need every op as an object
-            history = _read_lines(path, as_text(path, data[:]))
+            history = _read_lines(path, normalize_text(path, data[:]))
             history.columns = columns
             return history
-        history = History(LazyOps(AllLines(columns), read_all_ops), header, (), columns)
+        history = History(LazyOps(ColumnsWithNemesis(columns), read_all_ops), header, (), columns)
     elif (txns := read_txn_columns(data, begin, end, edn=False, ours=ours)) is not None:
         history = History(LazyOps(txns, read_all_ops), header)
-        history.txns, history.lines = txns, _long_run(data, begin, header)
+        history.txns, history.lines = txns, _read_long_run(data, begin, header)
     else:
         return None
     if truncated:
@@ -102,16 +91,16 @@ def read_large(path: Path, data: bytes) -> History | None:
     return history
 
 
-def _long_run(data: bytes, begin: int, header: dict[str, Any]) -> RunLines | None:
-    if "run" not in header or len(data) < LONG_RUN:
+def _read_long_run(data: bytes, begin: int, header: dict[str, Any]) -> RunLines | None:
+    if "run" not in header or len(data) < MIN_LONG_RUN_BYTES:
         return None
-    from splitbrain.harness.history.run_lines import read_run_lines
+    from splitbrain.harness.history.arrays.run_lines import read_run_lines
 
     return read_run_lines(data, begin)
 
 
 def _read_lines(path: Path, data: bytes) -> History:
-    refuse_objects(path, data)
+    check_fits_as_objects(path, data)
     header: dict[str, Any] = {}
     notes: list[str] = []
     # it matches the empty string too
@@ -127,22 +116,22 @@ def _read_lines(path: Path, data: bytes) -> History:
     body_start = len(first) + 1 if header else 0
     try:
         # Fast path for our own files, and others with the same fields. Slicing a memoryview copies nothing.
-        ops: list[Op] = STRICT.decode_lines(memoryview(data)[body_start:])
-        if (header or not has_beside(data)) and regular(ops, bool(header)):
+        ops: list[Op] = STRICT_DECODER.decode_lines(memoryview(data)[body_start:])
+        if (header or not has_extra_fields(data)) and needs_no_filling(ops, bool(header)):
             return History(ops, header, notes)
     except (msgspec.DecodeError, UnicodeDecodeError):
         pass
-    raws = _lines(path, data[body_start:], offset + bool(header), bool(header), notes)
-    return History(ops_of(path, raws, offset), header, notes)
+    raws = _decode_lines(path, data[body_start:], offset + bool(header), bool(header), notes)
+    return History(convert_raw_ops(path, raws, offset), header, notes)
 
 
-def _lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -> list[Raw]:
+def _decode_lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -> list[RawOp]:
     """Decode line by line, in order to report which line is invalid. Only the last line may be incomplete."""
     lines = data.split(b"\n")
     raws = []
     last = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
     first = next((line for line in lines if line.strip()), b"")
-    decode = _decode_python if first.lstrip().startswith(b"{'") else LOOSE.decode if _is_spelled_usually(first) else _decode_named
+    decode = _decode_python if first.lstrip().startswith(b"{'") else LOOSE_DECODER.decode if _has_standard_names(first) else _decode_any_spelling
     for i, line in enumerate(lines):
         line = line.rstrip(b" \t\r,")  # trailing commas of lines taken from an array
         if not line:
@@ -153,7 +142,7 @@ def _lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -
             if i == last and (raws or ours) and not data.endswith(b"\n") and not _is_json(line):
                 notes.append(f"the last line ({i + 1 + offset}) is incomplete and was dropped")
                 break
-            if not raws and not ours and (multiline := _spread(path, data, notes)):
+            if not raws and not ours and (multiline := _decode_multiline(path, data, notes)):
                 return multiline
             message = f"{path}, line {i + 1 + offset}: not an operation: {error}"
             hint = 'each line is a JSON object with "type", "f", "value", "process"; or name the format: --format edn'
@@ -161,45 +150,45 @@ def _lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -
     return raws
 
 
-def _is_spelled_usually(line: bytes) -> bool:
+def _has_standard_names(line: bytes) -> bool:
     try:
-        return is_spelled_usually(msgspec.json.decode(line.rstrip(b" \t\r,"), type=dict[str, msgspec.Raw]))
+        return has_standard_names(msgspec.json.decode(line.rstrip(b" \t\r,"), type=dict[str, msgspec.Raw]))
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return True
 
 
-def _decode_named(line: bytes) -> Raw:
-    return raw_of(msgspec.json.decode(line, type=dict[str, Any]))
+def _decode_any_spelling(line: bytes) -> RawOp:
+    return to_raw_op(msgspec.json.decode(line, type=dict[str, Any]))
 
 
-def _decode_python(line: bytes) -> Raw:
-    return raw_of(msgspec.to_builtins(python_value(line.decode().strip())))
+def _decode_python(line: bytes) -> RawOp:
+    return to_raw_op(msgspec.to_builtins(parse_python_value(line.decode().strip())))
 
 
-def _held(item: Any) -> list[Any]:
+def _unwrap_operations(item: Any) -> list[Any]:
     """Return the operations inside a wrapper such as {"history": [...]}, or else [item]."""
     lists = [value for value in item.values() if isinstance(value, list)] if isinstance(item, dict) and "type" not in item else []
     return lists[0] if len(lists) == 1 and lists[0] else [item]
 
 
-def _spread(path: Path, data: bytes, notes: list[str]) -> list[Raw]:
+def _decode_multiline(path: Path, data: bytes, notes: list[str]) -> list[RawOp]:
     """Decode objects that span several lines, as jq and editors write them. Return [] if the first is not an operation."""
     try:
-        text, at, found = data.decode(), 0, list[Raw]()
+        text, at, found = data.decode(), 0, list[RawOp]()
     except UnicodeDecodeError:
         return []
     in_lines = "\n" in text.strip()
-    while (between := _BETWEEN.match(text, at)) is not None and (at := between.end()) < len(text):
+    while (between := _SEPARATOR.match(text, at)) is not None and (at := between.end()) < len(text):
         if found and in_lines and "\n" not in between[0]:
             return []  # two operations on one line: a newline is missing, so the file is probably damaged
         try:
             item, end = _OBJECT.raw_decode(text, at)
-            found += map(raw_of, _held(item))
+            found += map(to_raw_op, _unwrap_operations(item))
         except (ValueError, msgspec.MsgspecError, RecursionError) as error:
             if not found:
                 return []
             line = text.count("\n", 0, at) + 1
-            if isinstance(error, json.JSONDecodeError) and is_torn(text[at:].encode()):
+            if isinstance(error, json.JSONDecodeError) and is_truncated_json(text[at:].encode()):
                 notes.append(f"the last operation (line {line} on) is incomplete and was dropped")
                 return found
             hint = "fix that object, or remove it if it is not part of the history"

@@ -10,14 +10,14 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from splitbrain.harness.errors import HistoryError
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import SESSIONS, refuse_objects
-from splitbrain.harness.history.saved import as_text
-from splitbrain.harness.history.sessions import ABORTED_ERROR, Micro, SessionTxn, history_of, initial_zero, is_first
-from splitbrain.harness.op import FAIL, OK
+from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
+from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.sessions import ABORTED_ERROR, SessionMicroOp, SessionTxn, build_session_history, mark_initial_reads, is_initial_txn
+from splitbrain.harness.core.op import FAIL, OK
 
-LARGE = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
+MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 _LINE = re.compile(rb"([rw])\(\s*(-?\d{1,18})\s*,\s*(-?\d{1,18})\s*,\s*(\d{1,18})\s*,\s*(-1|\d{1,18})\s*\)")
 ABORTED = -1
 
@@ -29,19 +29,19 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, as columns if the file is large."""
-    return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
+    return (read_large(path, data) if len(data) >= MIN_COLUMN_BYTES else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
-    from splitbrain.harness.history.session_columns import read_plume
+    from splitbrain.harness.history.arrays.session_columns import read_plume
 
-    return read_plume(data, lambda: read_lines(path, as_text(path, data[:])))
+    return read_plume(data, lambda: read_lines(path, normalize_text(path, data[:])))
 
 
 def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line: sessions by number, and their transactions in the order of their first lines."""
-    refuse_objects(path, data, SESSIONS)
+    check_fits_as_objects(path, data, SESSION_FACTOR)
     sessions: dict[int, dict[int, SessionTxn]] = {}
     aborts: dict[int, int] = {}  # session -> id of the aborted transaction that its next line may continue
     for number, line in enumerate(data.split(b"\n"), 1):
@@ -59,15 +59,15 @@ def read_lines(path: Path, data: bytes) -> History:
             aborts.pop(session, None)
         if txn not in members:
             members[txn] = SessionTxn(session, FAIL if txn < 0 else OK, [], ABORTED_ERROR if txn < 0 else None)
-        mop: Micro = [f, key, value]
+        mop: SessionMicroOp = [f, key, value]
         members[txn].mops.append(mop)
-    return _history(sessions, data.lstrip())
+    return _build_history(sessions, data.lstrip())
 
 
-def _history(sessions: dict[int, dict[int, SessionTxn]], data: bytes) -> History:
+def _build_history(sessions: dict[int, dict[int, SessionTxn]], data: bytes) -> History:
     txns = [txn for session in sorted(sessions) for txn in sessions[session].values()]
-    initial_zero(txns)
+    mark_initial_reads(txns)
     head = _LINE.match(data)
     begins = head is not None and (head[4], head[5]) == (b"0", b"0")
-    first = begins and list(sessions[0]) == [0] and is_first(txns[0], txns)
-    return history_of(txns, first)
+    first = begins and list(sessions[0]) == [0] and is_initial_txn(txns[0], txns)
+    return build_session_history(txns, first)

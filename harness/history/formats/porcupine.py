@@ -14,27 +14,27 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.apart import marked
-from splitbrain.harness.history.edn import EdnError, each_form
-from splitbrain.harness.history.edn_quick import values
-from splitbrain.harness.history.formats.raw import Raw, drop_half_number, ops_of
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.jepsen.edn import EdnError, iter_forms
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.raw_ops import RawOp, drop_truncated_number, convert_raw_ops
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import refuse_objects
-from splitbrain.harness.op import INFO
+from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.core.op import INFO
 
 _TYPE = r":(?:invoke|ok|fail|info)\s"
 _PRINTED = re.compile(rf"\s*(?:\d+|:?nemesis\S*)\s+{_TYPE}".encode())  # history.txt
 _LOGGED = re.compile(rb"\s*(?:\d{4}-\d\d-\d\d\S*\s\S+\s+)?(?:INFO|WARN|ERROR|DEBUG)\s")  # a log line with any prefix
 _JSON = re.compile(rb'\s*\{"@timestamp"')
-_OLD = re.compile(rb"INFO\s+jepsen\.util - ")
+_OLD_LOG_PREFIX = re.compile(rb"INFO\s+jepsen\.util - ")
 _MESSAGE = re.compile(r"\bjepsen\.(?:util|print)(?: -|:)? +")
 _OP = re.compile(r"\s*(\S+)\s+:(\w+)\s+(\S.*?)\s*$", re.S)
 _NUMBER = r"-?(?:0|[1-9]\d{0,17})"
 _PLAIN = re.compile(  # most lines
     rf"(\d+)[ \t]+:(invoke|ok|fail|info)[ \t]+:([a-z][a-z-]*)[ \t]+(?:nil|({_NUMBER})|\[({_NUMBER}) ({_NUMBER})\])\s*", re.ASCII
 )
-_BEGINS = re.compile(r"\s*(?:\d+|:nemesis\S*)(?:\t|\s*$)")
+_OP_START = re.compile(r"\s*(?:\d+|:nemesis\S*)(?:\t|\s*$)")
 _DATE = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[.,]\d+")
 TIMED_OUT = "timed-out"
 
@@ -50,20 +50,20 @@ class _Line(NamedTuple):
 
 def recognises(head: bytes) -> bool:
     """Return whether the file begins with a printed operation or is a Jepsen log."""
-    if _PRINTED.match(head) or _JSON.match(head) or _OLD.search(head):
+    if _PRINTED.match(head) or _JSON.match(head) or _OLD_LOG_PREFIX.search(head):
         return True
     return _LOGGED.match(head) is not None and b"jepsen" in head
 
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, skipping the other lines of a log."""
-    refuse_objects(path, data)
-    raws: list[Raw] = []
+    check_fits_as_objects(path, data)
+    raws: list[RawOp] = []
     notes: list[str] = []
     last = data.count(b"\n") + 1
-    for line in _lines(marked(data)):
+    for line in _iter_candidate_lines(quote_ambiguous_strings(data)):
         try:
-            raw = _operation(line)
+            raw = _parse_operation(line)
         except ValueError as error:  # includes EdnError
             if raws and line.number == last:
                 notes.append(f"the last line ({last}) is incomplete and was dropped")
@@ -74,13 +74,13 @@ def read(path: Path, data: bytes) -> History:
         else:
             if raw is not None:
                 raws.append(raw)
-    drop_half_number(raws, data[-1:].decode(errors="replace"), notes)
+    drop_truncated_number(raws, data[-1:].decode(errors="replace"), notes)
     if not raws:
         raise HistoryError(f"{path} has no operations", way_out="lines look like: INFO  jepsen.util - 3 :invoke :read nil")
-    return History(ops_of(path, raws, 0), {}, notes)
+    return History(convert_raw_ops(path, raws, 0), {}, notes)
 
 
-def _lines(data: bytes) -> Iterator[_Line]:
+def _iter_candidate_lines(data: bytes) -> Iterator[_Line]:
     """Yield the lines that may contain an operation."""
     printed, structured = _PRINTED.match(data) is not None, _JSON.match(data) is not None
     for number, text in enumerate(data.decode().split("\n"), 1):
@@ -96,39 +96,39 @@ def _lines(data: bytes) -> Iterator[_Line]:
                 yield _Line(number, text, None, False)
         elif (message := _MESSAGE.search(text)) is not None:
             date = _DATE.search(text, 0, message.start())
-            yield _Line(number, text[message.end() :], date[0] if date else None, _OLD.match(text.encode()) is not None)
+            yield _Line(number, text[message.end() :], date[0] if date else None, _OLD_LOG_PREFIX.match(text.encode()) is not None)
 
 
-def _operation(line: _Line) -> Raw | None:
+def _parse_operation(line: _Line) -> RawOp | None:
     """Return the line's operation, or None if it is another log message. Raise ValueError if it is invalid."""
     if (plain := _PLAIN.fullmatch(line.text)) is not None:
         process, type_, f, number, old, new = plain.groups()
-        return Raw(type_, f, int(number) if number else [int(old), int(new)] if old else None, int(process), time=line.date)
+        return RawOp(type_, f, int(number) if number else [int(old), int(new)] if old else None, int(process), time=line.date)
     match = _OP.match(line.text)
     if match is None or match[2] not in ("invoke", "ok", "fail", "info"):
-        if line.must or line.date is None or _BEGINS.match(line.text):
+        if line.must or line.date is None or _OP_START.match(line.text):
             raise ValueError("lines are PROCESS :type :f value")
         return None
     process, type_, rest = match.groups()
-    f, value, error = _said(rest)
+    f, value, error = _split_fields(rest)
     if value == TIMED_OUT:
         type_, value = INFO, None
-    return Raw(type_, f, value, process, time=line.date, error=error)
+    return RawOp(type_, f, value, process, time=line.date, error=error)
 
 
-def _said(text: str) -> tuple[Any, Any, str | None]:
+def _split_fields(text: str) -> tuple[Any, Any, str | None]:
     """Split the text into (f, value, error). The error is optional plain text."""
     f, _, rest = text.partition("\t")
     value, _, error = rest.partition("\t")
     try:
-        found = values(f"{f} {value}".encode())
+        found = parse_edn_values(f"{f} {value}".encode())
         if len(found) == 2:
             return found[0], found[1], error or None
     except EdnError:
         pass  # a tab inside the value, or blanks instead of tabs
     data = text.encode()
     found = []
-    for _, end, form in each_form(data):
+    for _, end, form in iter_forms(data):
         found.append(form)
         if len(found) == 2:
             return found[0], form, data[end:].decode().strip() or None

@@ -13,14 +13,14 @@ from itertools import starmap
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.errors import HistoryError
-from splitbrain.harness.history.columns import LazyOps
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.columns import LazyOps
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.memory import SESSIONS, refuse_objects
-from splitbrain.harness.history.saved import as_text
-from splitbrain.harness.op import INVOKE, OK, Op
+from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
+from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.core.op import INVOKE, OK, Op
 
-LARGE = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
+MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 # OBJECTS maps the type after `#` to the name of its model. METHODS maps each model's methods to their f.
 OBJECTS = {
     "queue": "queue",
@@ -40,7 +40,7 @@ METHODS: dict[str, dict[str, str]] = {
     "set-object": {method: method for method in ("insert", "remove", "contains", "contains_true", "contains_false")},
     "semaphore": {"incr": "incr", "decr": "decr"},
 }
-GIVES = frozenset({"enqueue", "push", "insert", "push_front", "push_back"})
+ADDING_METHODS = frozenset({"enqueue", "push", "insert", "push_front", "push_back"})
 _HEADER = re.compile(rb"\s*#[ \t]*([A-Za-z_-]+)[ \t]*\r?(?:\n|$)")
 _BY_METHOD = re.compile(r"([A-Za-z_]+)\s+(-?\d+)\s+(-?\d+)\s+(-?\d+)")
 _BY_PID = re.compile(r"(\d+)\s+(-?\d+)\s+(-?\d+)\s+([A-Za-z_]+)\s+(-?\d+)(?:\s+(-?\d+))?")
@@ -65,26 +65,26 @@ def recognises(head: bytes) -> bool:
 
 def read(path: Path, data: bytes) -> History:
     """Return the history, with columns if the file is large. Its header names the model: {"model": name}."""
-    return (read_large(path, data) if len(data) >= LARGE else None) or read_lines(path, data)
+    return (read_large(path, data) if len(data) >= MIN_COLUMN_BYTES else None) or read_lines(path, data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
     """Return the history with columns, or None if a line is unusual. `data` is bytes or a memory map."""
-    from splitbrain.harness.history.text_columns import read_text
+    from splitbrain.harness.history.arrays.text_columns import read_text_columns
 
     match = _HEADER.match(data)
     object_ = OBJECTS.get(match[1].decode().lower()) if match is not None else None
     if match is None or object_ is None or object_ == "semaphore":
         return None
-    columns = read_text(data, match.end(), METHODS[object_], GIVES, object_ == "set-object")
+    columns = read_text_columns(data, match.end(), METHODS[object_], ADDING_METHODS, object_ == "set-object")
     if columns is None:
         return None
-    return History(LazyOps(columns, lambda: read_lines(path, as_text(path, data[:])).ops), {"model": object_}, (), columns)
+    return History(LazyOps(columns, lambda: read_lines(path, normalize_text(path, data[:])).ops), {"model": object_}, (), columns)
 
 
 def read_lines(path: Path, data: bytes) -> History:
     """Return the history, parsed line by line."""
-    refuse_objects(path, data, SESSIONS)
+    check_fits_as_objects(path, data, SESSION_FACTOR)
     match = _HEADER.match(data)
     object_ = OBJECTS.get(match[1].decode().lower()) if match is not None else None
     if match is None or object_ is None:
@@ -93,13 +93,13 @@ def read_lines(path: Path, data: bytes) -> History:
     for number, text in enumerate(data[match.end() :].decode().splitlines(), 2):
         text = text.strip()
         if text and not text.startswith("#"):
-            lines.append(_line(path, number, text, object_, len(lines)))
+            lines.append(_parse_line(path, number, text, object_, len(lines)))
     header = {"model": object_}
-    ops = starmap(Op, ((index, *event) for index, event in enumerate(_events(path, lines))))
+    ops = starmap(Op, ((index, *event) for index, event in enumerate(_iter_events(path, lines))))
     return History(list(ops), header)
 
 
-def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Line:
+def _parse_line(path: Path, number: int, text: str, object_: str, process: int) -> _Line:
     """Parse one operation. Without a pid, each operation is its own process."""
     match = _BY_METHOD.fullmatch(text)
     result = None
@@ -114,14 +114,14 @@ def _line(path: Path, number: int, text: str, object_: str, process: int) -> _Li
     f = METHODS[object_].get(method.lower())
     if f is None:
         raise HistoryError(f"{path}, line {number}: a {object_} has no method {method}", way_out=f"it has {', '.join(METHODS[object_])}")
-    if f in GIVES and value == -1:
+    if f in ADDING_METHODS and value == -1:
         raise HistoryError(f"{path}, line {number}: {method} of -1, which is the answer of an empty {object_}", way_out="use other values")
     if start > end:
         raise HistoryError(f"{path}, line {number}: it ends at {end}, before it starts at {start}", way_out="fix that line")
-    return _Line(process, start, end, *_values(object_, f, value, result))
+    return _Line(process, start, end, *_split_values(object_, f, value, result))
 
 
-def _values(object_: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
+def _split_values(object_: str, f: str, value: int, result: int | None) -> tuple[str, Any, Any]:
     """Return (f, the invocation's value, the completion's value)."""
     if object_ == "set-object":
         base_name, _, suffix = f.partition("_")
@@ -129,12 +129,12 @@ def _values(object_: str, f: str, value: int, result: int | None) -> tuple[str, 
         return base_name, value, [value, outcome]
     if object_ == "semaphore":
         return f, None, value
-    if f in GIVES:
+    if f in ADDING_METHODS:
         return f, value, value
     return f, None, None if value == -1 else value
 
 
-def _events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str, str, Any]]:
+def _iter_events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str, str, Any]]:
     """Yield (time, process, type, f, value) in order. At equal times, ends come first, then instant operations, then starts."""
     events: list[tuple[int, int, int]] = []
     for number, line in enumerate(lines):

@@ -11,13 +11,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.intervals import FaultInterval, fault_intervals, told
-from splitbrain.harness.words import counted
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.core.util.formatting import format_count
 
-MOST = 500  # rows
+MAX_ROWS = 500  # rows
 
 
-class Row(NamedTuple):
+class FaultRow(NamedTuple):
     """The cells of one fault: what was requested (`asked`), what was `done`, its `proof`, and what it affected (`met`).
 
     `wrong` is true if the fault was not verified or affected nothing.
@@ -30,33 +30,33 @@ class Row(NamedTuple):
     wrong: bool
 
 
-def fault_table(history: History) -> list[Row]:
+def build_fault_table(history: History) -> list[FaultRow]:
     """Return a row for each injected fault, in order, up to MAX_ROWS."""
-    return [_row(fault, history) for fault in fault_intervals(history)[:MOST]]
+    return [_build_row(fault, history) for fault in fault_intervals(history)[:MAX_ROWS]]
 
 
-def _row(fault: FaultInterval, history: History) -> Row:
+def _build_row(fault: FaultInterval, history: History) -> FaultRow:
     value = fault.value if isinstance(fault.value, dict) else {}
     target = value.get("target")
-    given = ", ".join(f"{name} {_text(each)}" for name, each in (value.get("params") or {}).items() if each or each == 0)
+    given = ", ".join(f"{name} {_format_param(each)}" for name, each in (value.get("params") or {}).items() if each or each == 0)
     selected = ", ".join(map(str, target)) if isinstance(target, list) else target or ""
     asked = f"{fault.kind} {selected}".strip() + (f" ({given})" if given else "")
     if not fault.in_place:
-        return Row(asked, "not done", fault.why or "no proof that it was in place", "", wrong=True)
+        return FaultRow(asked, "not done", fault.why or "no proof that it was in place", "", wrong=True)
     links, nodes = fault.evidence.get("pairs") or (), fault.evidence.get("nodes") or ()
-    where = f" on {counted(len(links), 'link') if links else counted(len(nodes), 'node')}" if links or nodes else ""
+    where = f" on {format_count(len(links), 'link') if links else format_count(len(nodes), 'node')}" if links or nodes else ""
     how = fault.evidence.get("mechanism") or value.get("mechanism")
     proof = f"{how}, seen in place{where}" if how else f"seen in place{where}"
-    dropped = _dropped(history.ops[fault.last].value) if fault.last is not None else 0
-    met = "nothing" if not fault.exercised else counted(dropped, "drop") if dropped else "the system's traffic or its processes"
-    return Row(asked, told(fault), proof, met, wrong=not fault.exercised)
+    dropped = _count_dropped(history.ops[fault.last].value) if fault.last is not None else 0
+    met = "nothing" if not fault.exercised else format_count(dropped, "drop") if dropped else "the system's traffic or its processes"
+    return FaultRow(asked, format_fault_phrase(fault), proof, met, wrong=not fault.exercised)
 
 
-def _text(value: Any) -> str:
+def _format_param(value: Any) -> str:
     return value if isinstance(value, str) else msgspec.json.encode(value, enc_hook=str).decode()
 
 
-def _dropped(healed: Any) -> int:
+def _count_dropped(healed: Any) -> int:
     """Return the number of packets that the links dropped, from the value of the heal operation."""
     evidence: Mapping[str, Any] = (healed.get("evidence") if isinstance(healed, dict) else None) or {}
     pairs = evidence.get("pairs")

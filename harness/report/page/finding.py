@@ -10,18 +10,18 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.judge.intervals import FaultInterval, fault_intervals, told
-from splitbrain.harness.report.cycle_picture import KINDS, OTHER, Drawing, cycle_graph, drawings
-from splitbrain.harness.report.explain import Bar, explain, label, operations
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.report.cycle_picture import EDGE_COLOURS, DEFAULT_COLOUR, Drawing, build_cycle_graph, list_drawings
+from splitbrain.harness.report.explain import Bar, explain_anomaly, format_bar_label, list_anomaly_bars
 from splitbrain.harness.report.meanings import describe_anomaly
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.verdict import Anomaly, Wrote
+from splitbrain.harness.core.verdict import Anomaly, Wrote
 
-MOST = 24  # findings on a page
-WIDTH, ROW = 900, 26
-FAULTS = 4  # only the likeliest causes are shown
-STATES = 3  # states listed for each candidate operation
-LABEL = 70  # characters beside a bar
+MAX_FINDINGS = 24  # findings on a page
+WIDTH, ROW_HEIGHT = 900, 26
+MAX_FAULTS = 4  # only the likeliest causes are shown
+MAX_STATES = 3  # states listed for each candidate operation
+MAX_LABEL_CHARS = 70  # characters beside a bar
 
 
 class Finding(NamedTuple):
@@ -44,37 +44,37 @@ class Finding(NamedTuple):
     first: bool = False  # whether it is the first of its kind
 
 
-def findings(history: History, results: Results) -> list[Finding]:
+def build_findings(history: History, results: Results) -> list[Finding]:
     """Return up to MAX_FINDINGS anomalies: the first of each kind, then the others."""
     faults = {fault.text(): fault for fault in fault_intervals(history)}
     kinds = [(anomaly.type, anomaly.kind) for anomaly in results.anomalies]
     ranked = sorted(range(len(kinds)), key=lambda at: kinds.index(kinds[at]) != at)
-    chosen = [results.anomalies[at] for at in ranked[:MOST]]
-    return [_finding(anomaly, history, faults, results.meanings)._replace(first=at < len(set(kinds))) for at, anomaly in enumerate(chosen)]
+    chosen = [results.anomalies[at] for at in ranked[:MAX_FINDINGS]]
+    return [_build_finding(anomaly, history, faults, results.meanings)._replace(first=at < len(set(kinds))) for at, anomaly in enumerate(chosen)]
 
 
-def _finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInterval], own: Mapping[str, str]) -> Finding:
+def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInterval], own: Mapping[str, str]) -> Finding:
     times = [history.ops[index].time / 1e9 for index in anomaly.ops]
     name = anomaly.kind if anomaly.type == "nonlinearizable" and anomaly.kind else anomaly.type
     key = f", key {anomaly.key}" if anomaly.key is not None else ""
     timed = bool(times) and max(times) > 0
-    bars = operations(anomaly, history)
-    active_faults = [faults[text] for text in anomaly.faults[:FAULTS] if text in faults]
+    bars = list_anomaly_bars(anomaly, history)
+    active_faults = [faults[text] for text in anomaly.faults[:MAX_FAULTS] if text in faults]
     return Finding(
         f"{name}{key}",
         describe_anomaly(anomaly, own),
         anomaly.message,
         min(times) if timed else None,
         max(times) if timed else None,
-        explain(anomaly, history),
-        list(_bars([*map(_row, bars), *map(_fault_row, active_faults)], _refusals(anomaly))) if len(bars) > 1 else [],
-        [_cycle(anomaly, drawing) for drawing in drawings(anomaly)],
+        explain_anomaly(anomaly, history),
+        list(_lay_out_bars([*map(_build_op_row, bars), *map(_build_fault_row, active_faults)], _describe_candidates(anomaly))) if len(bars) > 1 else [],
+        [_lay_out_cycle(anomaly, drawing) for drawing in list_drawings(anomaly)],
         sorted(anomaly.wrote, key=lambda line: line.at_s),
-        [*(down.text() for down in anomaly.all_down), *map(told, active_faults)],
+        [*(down.text() for down in anomaly.all_down), *map(format_fault_phrase, active_faults)],
     )
 
 
-class Row(NamedTuple):
+class TimelineRow(NamedTuple):
     """An operation or fault on the timeline, with the history indices at which it began and ended."""
 
     first: int
@@ -83,28 +83,28 @@ class Row(NamedTuple):
     label: str
 
 
-def _row(bar: Bar) -> Row:
+def _build_op_row(bar: Bar) -> TimelineRow:
     last = bar.done.index if bar.done is not None and bar.end is not None else None
-    return Row(bar.invoke.index, last, bar.done.type if bar.done is not None else "info", label(bar))
+    return TimelineRow(bar.invoke.index, last, bar.done.type if bar.done is not None else "info", format_bar_label(bar))
 
 
-def _fault_row(fault: FaultInterval) -> Row:
-    return Row(fault.first, fault.last, "fault", told(fault))
+def _build_fault_row(fault: FaultInterval) -> TimelineRow:
+    return TimelineRow(fault.first, fault.last, "fault", format_fault_phrase(fault))
 
 
-def _refusals(anomaly: Anomaly) -> dict[int, str]:
+def _describe_candidates(anomaly: Anomaly) -> dict[int, str]:
     """Describe, by invocation index, why each candidate operation cannot come next, or in which states it could."""
     descriptions = {}
     for one in anomaly.witness.get("next") or ():
-        refused = [f"it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:STATES]]
-        fits = [f"it {state}" for state in one.get("possible", [])[:STATES]]
+        refused = [f"it {no['state']}: {no['why']}" for no in one.get("impossible", [])[:MAX_STATES]]
+        fits = [f"it {state}" for state in one.get("possible", [])[:MAX_STATES]]
         descriptions[one["call"]] = (
             f"could come next where {' or '.join(fits)}" if fits else f"cannot come next: {'; '.join(refused)}" if refused else ""
         )
     return descriptions
 
 
-def _bars(rows: Sequence[Row], refusals: Mapping[int, str]) -> Iterable[dict[str, Any]]:
+def _lay_out_bars(rows: Sequence[TimelineRow], refusals: Mapping[int, str]) -> Iterable[dict[str, Any]]:
     """Yield the shapes of the timeline in order of their start. The axis shows only order, not duration."""
     position = {index: at for at, index in enumerate(sorted({index for row in rows for index in row[:2] if index is not None}))}
     step = (WIDTH - 40) / len(position)
@@ -112,19 +112,19 @@ def _bars(rows: Sequence[Row], refusals: Mapping[int, str]) -> Iterable[dict[str
         begin, end = position[row.first], position[row.last] if row.last is not None else len(position)
         yield {
             "x": round(10 + begin * step),
-            "y": at * ROW,
+            "y": at * ROW_HEIGHT,
             "width": max(6, round((end - begin) * step)),
             "open": row.last is None,
             "outcome": row.outcome,
-            "label": row.label if len(row.label) <= LABEL else f"{row.label[:LABEL]}…",
+            "label": row.label if len(row.label) <= MAX_LABEL_CHARS else f"{row.label[:MAX_LABEL_CHARS]}…",
             "why": refusals.get(row.first, ""),
             "ops": f"#{row.first}" + (f" to #{row.last}" if row.last is not None else ", its end is unknown"),
         }
 
 
-def _cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
+def _lay_out_cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
     """Lay out the transactions on a circle, with an arrow for each edge."""
-    graph = cycle_graph(anomaly, drawing)
+    graph = build_cycle_graph(anomaly, drawing)
     names = list(dict.fromkeys(edge["from"] for edge in drawing.edges))
     names += [name for name in graph.nodes if name not in names]
     radius = 90 + 22 * max(0, len(names) - 4)
@@ -148,14 +148,14 @@ def _cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
                 "x": round(mx - uy * 12),
                 "y": round(my + ux * 12),
                 "kind": edge["kind"],
-                "colour": KINDS.get(edge["kind"], OTHER),
+                "colour": EDGE_COLOURS.get(edge["kind"], DEFAULT_COLOUR),
                 "why": f"{edge['from']} before {edge['to']} ({edge['kind']}): {edge.get('why', '')}",
             }
         )
-    nodes = [{"name": name, "x": round(x), "y": round(y), "about": _about(graph.nodes[name])} for name, (x, y) in position.items()]
+    nodes = [{"name": name, "x": round(x), "y": round(y), "about": _describe_transaction(graph.nodes[name])} for name, (x, y) in position.items()]
     return {"title": drawing.title, "size": round(size), "height": round(height), "nodes": nodes, "edges": edges}
 
 
-def _about(node: dict[str, Any]) -> str:
+def _describe_transaction(node: dict[str, Any]) -> str:
     mops = "; ".join(" ".join(map(str, mop)) for mop in node.get("value") or ())
     return f"process {node.get('process')}: {mops}"[:400]

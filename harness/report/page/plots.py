@@ -28,27 +28,27 @@ from bokeh.models import (
 from bokeh.plotting import figure
 
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.outline import KINDS
-from splitbrain.harness.judge.intervals import FaultInterval, fault_intervals, told
-from splitbrain.harness.naming import named
+from splitbrain.harness.history.arrays.outline import KINDS
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
+from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.report.chart import COLOURS
-from splitbrain.harness.report.failures import isolated
+from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.page.finding import Finding
-from splitbrain.harness.report.panel import Panel, RunData, panels
+from splitbrain.harness.report.panel import Panel, RunData, collect_panels
 from splitbrain.harness.store.results import Results
 
-OUTCOMES = {"ok": "#0072b2", "fail": "#e69f00", "info": "#cc79a7"}
-PHASES = ("#56b4e9", "#a6d8f5")
+OUTCOME_COLOURS = {"ok": "#0072b2", "fail": "#e69f00", "info": "#cc79a7"}
+PHASE_COLOURS = ("#56b4e9", "#a6d8f5")
 GREY = "#808080"  # of text and lines; readable on white and on black
 QUANTILES = (50, 95, 99)
-STEPS = 160  # points of a line over the whole run
+LINE_POINTS = 160  # points of a line over the whole run
 # above MAX_UNMERGED_BARS, bars closer than 1/PIXELS of the axis are merged until the zoom exceeds DETAIL_ZOOM
-LARGE, PIXELS, NEAR = 5_000, 1_000, 8
-MOST_BARS = 500_000  # per outcome; more stay merged at every zoom, or the page would be too large to open
-NODES = 8  # nodes that get their own lines
-NAME = 40  # characters in a legend
-BANDS = 200  # faults that are shown as bands behind the lines
-SMALL = {"text_font_size": "11px", "text_color": "black"}  # on bars
+MAX_UNMERGED_BARS, PIXELS, DETAIL_ZOOM = 5_000, 1_000, 8
+MAX_DETAIL_BARS = 500_000  # per outcome; more stay merged at every zoom, or the page would be too large to open
+MAX_NODES = 8  # nodes that get their own lines
+MAX_LEGEND_CHARS = 40  # characters in a legend
+MAX_FAULT_BANDS = 200  # faults that are shown as bands behind the lines
+BAR_TEXT_STYLE = {"text_font_size": "11px", "text_color": "black"}  # on bars
 Event = Mapping[str, Any]
 
 
@@ -67,26 +67,26 @@ class Calls:
         self.row = np.searchsorted(np.unique(processes), processes)
 
 
-def plots(history: History, run: RunData, findings: Sequence[Finding], failures: list[str] | None = None) -> Any:
+def build_plots(history: History, run: RunData, findings: Sequence[Finding], failures: list[str] | None = None) -> Any:
     """Return a column of all plots that the run has data for. A plot that fails is left out and added to `failures`."""
     results, events, calls, faults = run.results, run.events, Calls(history), fault_intervals(history)
     span = Range1d(0, calls.duration or 1, name="time")
     makers: list[tuple[str, Callable[[], Iterable[Any]]]] = [
-        ("faults", lambda: [_faults(faults, events, results, findings, span)]),
-        ("operations", lambda: [_operations(calls, span)]),
-        ("latency", partial(_latency, calls, span)),
-        ("operations by node", partial(_by_node, calls, results, span)),
-        ("primaries", partial(_primaries, events, span, calls.duration)),
-        *((panel.title, partial(_panel, panel, span)) for panel in panels(run) if panel.plot),
+        ("faults", lambda: [_plot_faults(faults, events, results, findings, span)]),
+        ("operations", lambda: [_plot_operations(calls, span)]),
+        ("latency", partial(_plot_latency, calls, span)),
+        ("operations by node", partial(_plot_by_node, calls, results, span)),
+        ("primaries", partial(_plot_primaries, events, span, calls.duration)),
+        *((panel.title, partial(_plot_panel, panel, span)) for panel in collect_panels(run) if panel.plot),
     ]
     figures: list[Any] = []
     for name, make in makers:
-        with isolated(f"the plot of {name}", results.path) as failed:
+        with isolate_failure(f"the plot of {name}", results.path) as failed:
             figures += list(make())
         if failures is not None:
             failures += failed
     for plot in figures[2:]:
-        for fault in faults[:BANDS]:
+        for fault in faults[:MAX_FAULT_BANDS]:
             if fault.in_place:
                 end = fault.end / 1e9 if fault.end is not None else calls.duration
                 plot.add_layout(
@@ -96,7 +96,7 @@ def plots(history: History, run: RunData, findings: Sequence[Finding], failures:
     return column(*figures, sizing_mode="stretch_width", name="plots")
 
 
-def _plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
+def _make_plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
     pan, wheel = PanTool(dimensions="width"), WheelZoomTool(dimensions="width", modifiers="ctrl")  # the wheel alone scrolls the page
     tools = [pan, wheel, BoxZoomTool(dimensions="width"), ResetTool(), SaveTool()]
     plot = figure(title=title, height=height, x_range=span, tools=tools, active_drag=pan, sizing_mode="stretch_width", **more)
@@ -112,7 +112,7 @@ def _plot(title: str, span: Range1d, height: int, **more: Any) -> Any:
     return plot
 
 
-def _legend(plot: Any) -> None:
+def _style_legend(plot: Any) -> None:
     """Move the legend below the plot, and make a click hide a line."""
     for legend in plot.legend:
         plot.add_layout(legend, "below")
@@ -122,15 +122,15 @@ def _legend(plot: Any) -> None:
         legend.label_text_color = GREY
 
 
-def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d) -> Any:
+def _plot_faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d) -> Any:
     """Plot one lane each for the run's phases, every kind of fault, and the anomalies."""
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
     lanes = ["findings", *reversed(kinds), "phases"]
-    plot = _plot("What happened", span, 60 + 22 * len(lanes), y_range=lanes)
+    plot = _make_plot("What happened", span, 60 + 22 * len(lanes), y_range=lanes)
     phases = [event for event in events if event["event"] == "phase"]
     ends = [*(event["time"] for event in phases[1:]), span.end * 1e9]  # a run that was killed has no last phase
     rows = [
-        ("phases", event["time"] / 1e9, end / 1e9, PHASES[at % 2], event["phase"])
+        ("phases", event["time"] / 1e9, end / 1e9, PHASE_COLOURS[at % 2], event["phase"])
         for at, (event, end) in enumerate(zip(phases, ends, strict=False))
     ]
     for fault in faults:
@@ -143,7 +143,7 @@ def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: R
             if fault.in_place
             else f"; not in place: {fault.why}"
         )
-        rows.append((fault.kind, fault.start / 1e9, end, colour, named(told(fault), results.nodes) + how))
+        rows.append((fault.kind, fault.start / 1e9, end, colour, label_nodes(format_fault_phrase(fault), results.nodes) + how))
     names = ("lane", "left", "right", "colour", "says")
     source = ColumnDataSource(dict(zip(names, map(list, zip(*rows, strict=True)), strict=True)) if rows else {name: [] for name in names})
     bars = plot.hbar(y="lane", left="left", right="right", height=0.7, color="colour", alpha=0.7, source=source)
@@ -155,7 +155,7 @@ def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: R
         x_offset=4,
         text_baseline="middle",
         name="names",
-        **SMALL,
+        **BAR_TEXT_STYLE,
     )
     timed = [finding for finding in findings if finding.end is not None]
     marks = ColumnDataSource(
@@ -166,30 +166,30 @@ def _faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: R
     return plot
 
 
-def _operations(calls: Calls, span: Range1d) -> Any:
+def _plot_operations(calls: Calls, span: Range1d) -> Any:
     """Plot a bar for each operation, in the row of its process. In a large run, adjacent bars are merged until the user zooms in."""
     rows = int(calls.row.max()) + 1 if len(calls.row) else 1
-    plot = _plot("Operations by process", span, min(440, 100 + 12 * min(rows, 28)))
+    plot = _make_plot("Operations by process", span, min(440, 100 + 12 * min(rows, 28)))
     plot.yaxis.visible = False
-    for outcome, colour in OUTCOMES.items():
+    for outcome, colour in OUTCOME_COLOURS.items():
         mask = calls.outcome == KINDS[outcome]
         if mask.any():
             each = Bars(calls.row[mask], calls.begin[mask], calls.end[mask])
-            joined = each.merge_adjacent((calls.duration or 1) / PIXELS) if len(each.row) > LARGE else each
+            joined = each.merge_adjacent((calls.duration or 1) / PIXELS) if len(each.row) > MAX_UNMERGED_BARS else each
             source = joined.source()
-            if joined is not each and len(each.row) <= MOST_BARS:
-                args = {"time": span, "now": source, "other": each.source(), "near": (calls.duration or 1) / NEAR}
-                callback = CustomJS(args=args, code=SWAP)
+            if joined is not each and len(each.row) <= MAX_DETAIL_BARS:
+                args = {"time": span, "now": source, "other": each.source(), "near": (calls.duration or 1) / DETAIL_ZOOM}
+                callback = CustomJS(args=args, code=SWAP_DETAIL_JS)
                 span.js_on_change("start", callback)
                 span.js_on_change("end", callback)
             plot.hbar(
                 y="y", left="left", right="right", height=0.8, fill_color=colour, line_color=colour, legend_label=outcome, source=source
             )
-    _legend(plot)
+    _style_legend(plot)
     return plot
 
 
-SWAP = """
+SWAP_DETAIL_JS = """
 const close = time.end - time.start < near;
 if (close !== now.tags.includes("close")) { now.tags = close ? ["close"] : []; [now.data, other.data] = [other.data, now.data]; }
 """
@@ -215,43 +215,43 @@ class Bars(NamedTuple):
         return Bars(row[first], begin[first], np.maximum.reduceat(end, first))
 
 
-def _latency(calls: Calls, span: Range1d) -> Iterator[Any]:
+def _plot_latency(calls: Calls, span: Range1d) -> Iterator[Any]:
     """Plot latency quantiles of the successful operations."""
     done = calls.outcome == KINDS["ok"]
     if not done.any():
         return
-    plot = _plot("Latency of ok operations, ms", span, 220, y_axis_type="log")
+    plot = _make_plot("Latency of ok operations, ms", span, 220, y_axis_type="log")
     plot.yaxis.formatter = NumeralTickFormatter(format="0.[000]")
     begin, took = calls.begin[done], np.maximum((calls.end - calls.begin)[done] * 1000, 0.001)
-    slot = np.minimum((begin / (calls.duration or 1) * STEPS).astype(int), STEPS - 1)
-    middle = (np.arange(STEPS) + 0.5) * (calls.duration or 1) / STEPS
-    parts = np.split(took[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=STEPS))[:-1])
+    slot = np.minimum((begin / (calls.duration or 1) * LINE_POINTS).astype(int), LINE_POINTS - 1)
+    middle = (np.arange(LINE_POINTS) + 0.5) * (calls.duration or 1) / LINE_POINTS
+    parts = np.split(took[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=LINE_POINTS))[:-1])
     for quantile, colour in zip(QUANTILES, COLOURS, strict=False):
         values = [float(np.percentile(part, quantile)) if len(part) else np.nan for part in parts]  # no line where nothing succeeded
         plot.line(middle, values, color=colour, legend_label=f"{quantile} %", width=2)
-    _legend(plot)
+    _style_legend(plot)
     yield plot
 
 
-def _by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
+def _plot_by_node(calls: Calls, results: Results, span: Range1d) -> Iterator[Any]:
     """Plot the successful and unsuccessful operations per second on each node."""
     if not len(calls.begin):
         return
-    plot = _plot("Operations/s by node (dashed: not ok)", span, 220)
-    edges = np.linspace(0, calls.duration or 1, STEPS + 1)
+    plot = _make_plot("Operations/s by node (dashed: not ok)", span, 220)
+    edges = np.linspace(0, calls.duration or 1, LINE_POINTS + 1)
     middle, width = (edges[1:] + edges[:-1]) / 2, edges[1] - edges[0]
     succeeded = calls.outcome == KINDS["ok"]
-    for at, node in enumerate(list(calls.nodes)[:NODES]):
-        name = _legend_name(results.nodes.get(node, node) or "no node")
+    for at, node in enumerate(list(calls.nodes)[:MAX_NODES]):
+        name = _shorten_legend_name(results.nodes.get(node, node) or "no node")
         for dash, mask in (("solid", succeeded), ("dashed", ~succeeded)):
             if (mask := mask & (calls.node == calls.nodes[node])).any():
                 counts = np.histogram(calls.end[mask], edges)[0] / width
                 plot.line(middle, counts, color=COLOURS[at % len(COLOURS)], legend_label=name, line_dash=dash, width=2)
-    _legend(plot)
+    _style_legend(plot)
     yield plot
 
 
-def _primaries(events: Sequence[Event], span: Range1d, duration: float) -> Iterator[Any]:
+def _plot_primaries(events: Sequence[Event], span: Range1d, duration: float) -> Iterator[Any]:
     """Plot which nodes claimed to be primary when, if that changed."""
     changes = [event for event in events if event["event"] == "primary-changed"]
     if len(changes) < 2:
@@ -259,21 +259,21 @@ def _primaries(events: Sequence[Event], span: Range1d, duration: float) -> Itera
     ends = [*(event["time"] / 1e9 for event in changes[1:]), duration]
     rows = [(node, event["time"] / 1e9, end) for event, end in zip(changes, ends, strict=True) for node in event["primaries"]]
     nodes = sorted({node for node, _, _ in rows}, reverse=True)
-    plot = _plot("Nodes that called themselves the primary", span, 60 + 24 * len(nodes), y_range=nodes)
+    plot = _make_plot("Nodes that called themselves the primary", span, 60 + 24 * len(nodes), y_range=nodes)
     lane, left, right = map(list, zip(*rows, strict=True))
     plot.hbar(y=lane, left=left, right=right, height=0.6, color=COLOURS[2], alpha=0.8)
     yield plot
 
 
-def _panel(panel: Panel, span: Range1d) -> Iterator[Any]:
+def _plot_panel(panel: Panel, span: Range1d) -> Iterator[Any]:
     """Plot the lines of a panel."""
-    plot = _plot(f"{panel.title}, {panel.unit}", span, 200)
+    plot = _make_plot(f"{panel.title}, {panel.unit}", span, 200)
     for at, (name, points) in enumerate(panel.plot.items()):
-        plot.line(*map(list, zip(*points, strict=True)), color=COLOURS[at % len(COLOURS)], legend_label=_legend_name(name), width=2)
-    _legend(plot)
+        plot.line(*map(list, zip(*points, strict=True)), color=COLOURS[at % len(COLOURS)], legend_label=_shorten_legend_name(name), width=2)
+    _style_legend(plot)
     yield plot
 
 
-def _legend_name(name: str) -> str:
+def _shorten_legend_name(name: str) -> str:
     """Shorten a name for a legend, keeping its end: containers of one service differ only there, and Bokeh merges equal names."""
-    return name if 0 < len(name) <= NAME else f"{name[: NAME // 2 - 1]}…{name[-NAME // 2 :]}" if name else "no name"
+    return name if 0 < len(name) <= MAX_LEGEND_CHARS else f"{name[: MAX_LEGEND_CHARS // 2 - 1]}…{name[-MAX_LEGEND_CHARS // 2 :]}" if name else "no name"

@@ -8,44 +8,44 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.naming import renamed
-from splitbrain.harness.report.chart import Band, line_chart
+from splitbrain.harness.core.util.node_labels import label_nodes_in_data
+from splitbrain.harness.report.chart import Band, draw_line_chart
 from splitbrain.harness.report.panel import Panel, RunData
 
-MOST_MS = 1.0  # smaller offsets are not plotted
-TIMES = ("before", "during", "after")
+PLOT_THRESHOLD_MS = 1.0  # smaller offsets are not plotted
+PERIODS = ("before", "during", "after")
 Event = Mapping[str, Any]
 
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield the table, a chart for report.md, and a plot if any clock was wrong."""
-    events = [renamed(event, run.results.nodes) if event["event"] == "offset" else event for event in run.events]
-    if table := clock_table(events):
-        lines = _lines(events)
-        wrong = any(abs(value) > MOST_MS for line in lines.values() for _, value in line)
+    events = [label_nodes_in_data(event, run.results.nodes) if event["event"] == "offset" else event for event in run.events]
+    if table := format_clock_table(events):
+        lines = _collect_offsets(events)
+        wrong = any(abs(value) > PLOT_THRESHOLD_MS for line in lines.values() for _, value in line)
         yield Panel("Clocks", table, table, "![how far each node's clock was off](clocks.svg)", lines if wrong else {}, "ms ahead")
 
 
-def clock_table(events: Sequence[Event]) -> list[str]:
+def format_clock_table(events: Sequence[Event]) -> list[str]:
     """Return a table of each node's largest offset in ms, with its precision, in each period. Return [] if clocks were not measured."""
     samples = [event for event in events if event["event"] == "offset"]
     nodes = list(dict.fromkeys(node for sample in samples for node in (*sample["nodes"], *sample.get("unread", {}))))
     if not nodes:
         return []
     phases = [event for event in events if event["event"] == "phase"]
-    by_period: dict[str, list[Event]] = {name: [] for name in TIMES}
+    by_period: dict[str, list[Event]] = {name: [] for name in PERIODS}
     for sample in samples:
-        by_period[_time_of(phases, sample)].append(sample)
+        by_period[_find_period(phases, sample)].append(sample)
     head = "clocks, ms ahead of ours at most"
     width = max(len(head), *map(len, nodes))
-    rows = [f"{head:<{width}}  {''.join(f'{name:>22}' for name in TIMES)}"]
+    rows = [f"{head:<{width}}  {''.join(f'{name:>22}' for name in PERIODS)}"]
     for node in nodes:
-        cells = [_largest(by_period[name], node) for name in TIMES]
+        cells = [_format_largest_offset(by_period[name], node) for name in PERIODS]
         rows.append(f"  {node:<{width}}{''.join(f'{cell:>22}' for cell in cells)}")
     return rows
 
 
-def _largest(samples: Sequence[Event], node: str) -> str:
+def _format_largest_offset(samples: Sequence[Event], node: str) -> str:
     read = [sample["nodes"][node] for sample in samples if node in sample["nodes"]]
     if not read:
         why = next((sample["unread"][node] for sample in samples if node in sample.get("unread", {})), "")
@@ -55,7 +55,7 @@ def _largest(samples: Sequence[Event], node: str) -> str:
     return f"{round((low + high) / 2, 1) + 0.0:+.1f} ± {(high - low) / 2:.1f}"
 
 
-def _time_of(phase_events: Sequence[Event], sample: Event) -> str:
+def _find_period(phase_events: Sequence[Event], sample: Event) -> str:
     """Return "before", "during" or "after" the faults, which last from the fault phase until everything is healed."""
     phases = [event["phase"] for event in phase_events if event["time"] <= sample["time"]]
     if "settle" in phases or "final" in phases:
@@ -63,14 +63,14 @@ def _time_of(phase_events: Sequence[Event], sample: Event) -> str:
     return "during" if "fault" in phases else "before"
 
 
-def clock_picture(events: Sequence[Event]) -> str:
+def draw_clock_chart(events: Sequence[Event]) -> str:
     """Return an SVG chart with each node's offset as a line and the fault phase as a band."""
     starts = {event["phase"]: event["time"] / 1e9 for event in events if event["event"] == "phase"}
     bands = [Band("faults", starts["fault"], starts["settle"])] if {"fault", "settle"} <= starts.keys() else []
-    return line_chart("Wall clocks of the nodes, as seen from the controller", "s", "ms ahead", _lines(events), bands)
+    return draw_line_chart("Wall clocks of the nodes, as seen from the controller", "s", "ms ahead", _collect_offsets(events), bands)
 
 
-def _lines(events: Sequence[Event]) -> dict[str, list[tuple[float, float]]]:
+def _collect_offsets(events: Sequence[Event]) -> dict[str, list[tuple[float, float]]]:
     """Return each node's offsets as (second, ms ahead) points."""
     lines: dict[str, list[tuple[float, float]]] = {}
     for event in events:

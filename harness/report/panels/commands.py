@@ -8,52 +8,52 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.judge.commands import called
-from splitbrain.harness.naming import SAID
-from splitbrain.harness.planes.damaged_files import as_text
+from splitbrain.harness.check.operator_commands import format_command_name
+from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
+from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.report.panel import Panel, RunData
 
-LINE = 200
+MAX_LINE_CHARS = 200
 
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a summary line for each command, and a section with their output."""
     if commands := run.results.coverage.get("commands"):
-        yield Panel("Commands", list(in_short_lines(commands)), ["Nothing undoes them:", *in_full(commands, run.results.nodes)])
+        yield Panel("Commands", list(summarize_commands(commands)), ["Nothing undoes them:", *format_command_output(commands, run.results.nodes)])
 
 
-def in_short_lines(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield a summary line for each command and node."""
     for command in commands:
-        what = f"{called(command)} at {command['at_s']:g} s"
+        what = f"{format_command_name(command)} at {command['at_s']:g} s"
         if not command["nodes"]:
-            yield f"{what} has no exit code: {as_text(command['why'])[:LINE]}"
+            yield f"{what} has no exit code: {escape_file_name(command['why'])[:MAX_LINE_CHARS]}"
         for node, end in command["nodes"].items():
             first, other = ("err", "out") if end["code"] else ("out", "err")
-            last = _last_line(end[first]) or _last_line(end[other])
-            yield f"{what}, {_where(command)} {node}: exit code {end['code']}" + (f"; {SAID}{last}" if last else "")
+            last = _get_last_line(end[first]) or _get_last_line(end[other])
+            yield f"{what}, {_format_location(command)} {node}: exit code {end['code']}" + (f"; {LAST_OUTPUT_MARKER}{last}" if last else "")
 
 
-def in_full(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
+def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
     """Yield each command with its output, indented so that it cannot end the enclosing code block."""
     for command in commands:
-        yield f"{command['at_s']:.1f} s  {called(command)}" + (f", which leaves: {_line(command['leaves'])}" if command["leaves"] else "")
-        yield from (f"    $ {as_text(line)}" for line in command["run"].strip().splitlines())
+        yield f"{command['at_s']:.1f} s  {format_command_name(command)}" + (f", which leaves: {_to_one_line(command['leaves'])}" if command["leaves"] else "")
+        yield from (f"    $ {escape_file_name(line)}" for line in command["run"].strip().splitlines())
         if not command["nodes"]:
-            yield f"    no exit code: {_line(command['why'])}"
+            yield f"    no exit code: {_to_one_line(command['why'])}"
         for node, end in command["nodes"].items():
-            yield f"    {_where(command)} {names.get(node, node)}: exit code {end['code']}"
+            yield f"    {_format_location(command)} {names.get(node, node)}: exit code {end['code']}"
             for stream in ("out", "err"):
-                yield from (f"      {stream}  {as_text(line)}" for line in str(end[stream] or "").splitlines())
+                yield from (f"      {stream}  {escape_file_name(line)}" for line in str(end[stream] or "").splitlines())
 
 
-def _where(command: Mapping[str, Any]) -> str:
+def _format_location(command: Mapping[str, Any]) -> str:
     return "beside" if command["where"] == "beside" else "in"
 
 
-def _line(text: str) -> str:
-    return as_text(" ".join(text.split()))
+def _to_one_line(text: str) -> str:
+    return escape_file_name(" ".join(text.split()))
 
 
-def _last_line(text: Any) -> str:
-    return _line(str(text or "").strip().rpartition("\n")[2])[:LINE]
+def _get_last_line(text: Any) -> str:
+    return _to_one_line(str(text or "").strip().rpartition("\n")[2])[:MAX_LINE_CHARS]

@@ -8,29 +8,29 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.called import in_short, some
-from splitbrain.harness.judge.commands import COMMAND
-from splitbrain.harness.planes.damaged_files import STAY, in_words
+from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.check.operator_commands import COMMAND
+from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
 from splitbrain.harness.report.panel import Panel, RunData
-from splitbrain.harness.words import printable
+from splitbrain.harness.core.util.formatting import escape_line
 
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a panel with the fault coverage, and a section for files that stay damaged."""
     coverage, nodes = run.results.coverage, run.results.nodes
-    if lines := [*_where(coverage), *_kinds(coverage), *_around(coverage), *_power(coverage)]:
+    if lines := [*_describe_cluster(coverage), *_describe_fault_kinds(coverage), *_describe_gaps_and_aftermath(coverage), *_describe_test_strength(coverage)]:
         yield Panel("Faults", lines)
     if damaged := coverage.get("damaged"):
-        files = [f"{nodes.get(node, node)}  {printable(name)}" for node, names in damaged.items() for name in names]
+        files = [f"{nodes.get(node, node)}  {escape_line(name)}" for node, names in damaged.items() for name in names]
         yield Panel("Damaged files", full=["No heal mends them:", *files])
 
 
-def _where(coverage: Mapping[str, Any]) -> Iterator[str]:
+def _describe_cluster(coverage: Mapping[str, Any]) -> Iterator[str]:
     if where := coverage.get("cluster"):
         yield f"cluster {where}"
 
 
-def _kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
+def _describe_fault_kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
     for kind, facts in (coverage.get("faults") or {}).items():
         if kind == COMMAND and facts["asked"]:  # commands have their own panel
             continue
@@ -39,31 +39,31 @@ def _kinds(coverage: Mapping[str, Any]) -> Iterator[str]:
             continue
         how = f" (by {facts['mechanism']})" if facts.get("mechanism") else ""
         counts = f"{facts['asked']} tried, {facts['in_place']} in place by probe, {facts['exercised']} exercised"
-        yield f"{kind}{how}: {counts}{_missed(facts)}"
+        yield f"{kind}{how}: {counts}{_describe_failed_injections(facts)}"
         if intact := facts.get("left_whole"):
-            yield f"{kind} left whole the links of {in_short(intact.items())}"
+            yield f"{kind} left whole the links of {format_exclusions(intact.items())}"
         if also_affected := facts.get("along"):
-            yield f"{kind} also struck {some(also_affected)}: one network with others"
+            yield f"{kind} also struck {format_name_list(also_affected)}: one network with others"
 
 
-def _missed(facts: Mapping[str, Any]) -> str:
+def _describe_failed_injections(facts: Mapping[str, Any]) -> str:
     missed = facts["asked"] - facts["in_place"]
     return f" ({missed} not: {facts['why']})" if missed and facts["why"] else ""
 
 
-def _around(coverage: Mapping[str, Any]) -> Iterator[str]:
+def _describe_gaps_and_aftermath(coverage: Mapping[str, Any]) -> Iterator[str]:
     if without_clients := coverage.get("apart"):
-        yield f"no client talked to {in_short(without_clients.items())}"
+        yield f"no client talked to {format_exclusions(without_clients.items())}"
     if unreachable := coverage.get("out_of_reach"):
-        yield f"no fault could reach {in_short((each['name'], each['why']) for each in unreachable)}"
+        yield f"no fault could reach {format_exclusions((each['name'], each['why']) for each in unreachable)}"
     if moved := coverage.get("primary_moved"):
-        yield f"the primary is {some(moved['now'])} now, and was {some(moved['before'])}: a failover stays when its fault is over"
+        yield f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when its fault is over"
     yield from (str(says) for says in coverage.get("idle_lines") or ())
     if damaged := coverage.get("damaged"):
-        yield f"{STAY}: {in_words(damaged)}"
+        yield f"{DAMAGE_REMAINS}: {format_damaged_files(damaged)}"
 
 
-def _power(coverage: Mapping[str, Any]) -> Iterator[str]:
+def _describe_test_strength(coverage: Mapping[str, Any]) -> Iterator[str]:
     """Yield figures on how likely the run was to expose a bug: ok operations during faults, contended keys and primary changes."""
     power: dict[str, Any] = coverage.get("power") or {}
     for kind, nodes in (power.get("ok_per_node_during") or {}).items():

@@ -13,17 +13,17 @@ from splitbrain.harness.report.panel import Panel, RunData
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield the convergence summary and plots, unless the nodes could not dump their data."""
     if run.results.convergence:
-        from splitbrain.harness.replicas.convergence import convergence_text  # imports asyncio, which a file's verdict does not need
+        from splitbrain.harness.clusters.replicas.convergence import format_convergence  # imports asyncio, which a file's verdict does not need
 
         convergence = run.results.convergence  # older runs lack the time series
-        held = {node: _line(course) for node, course in (convergence.get("held") or {}).items()}
+        held = {node: _to_points(course) for node, course in (convergence.get("held") or {}).items()}
         if any(entries for line in held.values() for _, entries in line):
             yield Panel("Data on each node", plot=held, unit="entries")
-        course = _line(convergence.get("course") or ())
+        course = _to_points(convergence.get("course") or ())
         if any(entries for _, entries in course):
             yield Panel("Differences between replicas", plot={"entries that differ": course}, unit="entries")
-        yield Panel("Replicas", convergence_text(convergence, "replica-divergence" in run.results.counts))
+        yield Panel("Replicas", format_convergence(convergence, "replica-divergence" in run.results.counts))
 
 
-def _line(points: Iterable[Sequence[float]]) -> list[tuple[float, float]]:
+def _to_points(points: Iterable[Sequence[float]]) -> list[tuple[float, float]]:
     return [(at_s, entries) for at_s, entries in points]

@@ -14,24 +14,24 @@ import time
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from ..processes.process import Process, members
-from ..processes.values import ProcessValue, process_at, where_of
-from ..undo.claims import Taken, released
-from ..undo.kinds import Entry, register
+from ..processes.process import Process, node_processes
+from ..processes.values import ProcessValue, process_from_key, process_key
+from ..undo.claims import ClaimResult, summarize_release
+from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
 from . import vdso
-from .observe import Seen, observe
+from .observe import ClockReading, read_clocks
 from .vdso import Params, Unpatchable
 
-READ_BACK_NS = 50_000_000  # allowed difference between the requested time and the time read back
-PATCHED = 1  # owner mark of all our patches; the shared record says which runs requested them
-OBSERVE_TRIES = 3  # a reading that straddles an edge of the strobe may look wrong
+TOLERANCE_NS = 50_000_000  # allowed difference between the requested time and the time read back
+OWNER_MARK = 1  # owner mark of all our patches; the shared record says which runs requested them
+MAX_VERIFY_ATTEMPTS = 3  # a reading that straddles an edge of the strobe may look wrong
 
 
 def is_patched(pid: int) -> bool:
     """Return True if any run has patched the clock of this process. Raise OSError if the process cannot be read."""
     try:
-        return vdso.patched_by(pid) != 0
+        return vdso.active_patch_owner(pid) != 0
     except Unpatchable:
         return False
 
@@ -58,7 +58,7 @@ def combine(changes: list[Change], now: int) -> Params:
     return Params(now, sum(change.rate for change in changes), offset, strobe.slice if strobe else 0, strobe.amplitude if strobe else 0)
 
 
-class WrongClock(ProcessValue):
+class ProcessClock(ProcessValue):
     """The clock parameters of a process as a claimable value; [] means the true time. Each claim requests a list of changes."""
 
     name = "clock"
@@ -66,16 +66,16 @@ class WrongClock(ProcessValue):
 
     def read(self, where: str) -> Any:
         """Return the parameters of the process's patch, or [] if it is not patched."""
-        params = vdso.read_params(process_at(where).pid)
+        params = vdso.read_params(process_from_key(where).pid)
         return [] if params is None else list(params)
 
     def write(self, where: str, value: Any) -> None:
         """Patch the process with these parameters, or remove the patch if `value` is empty."""
-        pid = process_at(where).pid
+        pid = process_from_key(where).pid
         if value:
-            vdso.apply(pid, Params(*value), PATCHED)
+            vdso.install_patch(pid, Params(*value), OWNER_MARK)
         else:
-            vdso.remove(pid)
+            vdso.remove_patch(pid)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return the parameters for the sum of all claimants' changes."""
@@ -90,7 +90,7 @@ class WrongClock(ProcessValue):
         return bool(now)
 
 
-register(WrongClock())
+register_kind(ProcessClock())
 
 
 class Clocks:
@@ -107,7 +107,7 @@ class Clocks:
     def skew(self, token: str, clocks: dict[str, dict[str, Any]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Skew the clocks of these nodes, in addition to other active faults, and return the evidence."""
         start, now = time.monotonic(), time.time_ns()
-        self._faults[token] = {node: _change(request, now) for node, request in clocks.items()}
+        self._faults[token] = {node: _parse_change(request, now) for node, request in clocks.items()}
         self._start_times[token] = start
         for node in clocks:
             self._places[node] = places[node]
@@ -128,7 +128,7 @@ class Clocks:
         failures: list[str] = []
         for node in changes:
             before = self._patched.get(node, set())
-            skewed = [process.pid for process in before if process.is_alive() and _is_wrong(process.pid)]
+            skewed = [process.pid for process in before if process.is_alive() and _is_skewed(process.pid)]
             report[node] = {"patched": len(before), "skewed_at_end": sorted(skewed)}
             reasons, notes = self._release(node)
             failures += reasons
@@ -149,8 +149,8 @@ class Clocks:
             return [], []
         place = self._places.pop(node)
         # Include the current processes: a child forked since the last sweep has inherited the patch.
-        known = self._patched.pop(node, set()) | set(members(place["pids"], place["netns"]))
-        failures, notes = released(node, self._claims.release("clock", map(where_of, known)), still="changes its clock")
+        known = self._patched.pop(node, set()) | set(node_processes(place["pids"], place["netns"]))
+        failures, notes = summarize_release(node, self._claims.release("clock", map(process_key, known)), still="changes its clock")
         return failures, notes
 
     def reapply(self, places: dict[str, Any]) -> None:
@@ -185,33 +185,33 @@ class Clocks:
         place, wants = self._places[node], self._requested_changes(node)
         if not wants:
             return
-        taken = self._claim(members(place["pids"], place["netns"]), wants)
+        taken = self._claim(node_processes(place["pids"], place["netns"]), wants)
         for process, each in taken.items():
             if each.why and process.is_alive():
                 self._refused[node] = f"{node}: the clock of process {process.pid} cannot be changed: {each.why}"
         self._patched.setdefault(node, set()).update(process for process, each in taken.items() if not each.why)
 
-    def _claim(self, processes: Iterable[Process], wants: list[list[int]]) -> dict[Process, Taken]:
-        places = {where_of(process): process for process in processes}
+    def _claim(self, processes: Iterable[Process], wants: list[list[int]]) -> dict[Process, ClaimResult]:
+        places = {process_key(process): process for process in processes}
         return {places[where]: each for where, each in self._claims.acquire("clock", dict.fromkeys(places, wants)).items()}
 
     def _verify(self, node: str) -> dict[str, Any]:
         """Run the clock code of each of the node's processes, check that all show the requested time, and return the evidence."""
         place = self._places[node]
-        found = members(place["pids"], place["netns"])
+        found = node_processes(place["pids"], place["netns"])
         pids = [process.pid for process in found]
         if not pids:
             return {"pids": [], "in_place": False, "why": f"{node} has no process: its service is down"}
-        mismatch, readings, others = "", dict[int, Seen](), set[str]()
-        for _ in range(OBSERVE_TRIES):
+        mismatch, readings, others = "", dict[int, ClockReading](), set[str]()
+        for _ in range(MAX_VERIFY_ATTEMPTS):
             taken = self._claim(found, self._requested_changes(node))  # another harness may have changed the sum
             others = {run for each in taken.values() for run in each.others}
-            mismatch, readings = _compare({process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids)
+            mismatch, readings = _compare_clocks({process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids)
             if not mismatch:
                 break
         report: dict[str, Any] = {
             "pids": pids,
-            "offset_ns": _offset(readings),
+            "offset_ns": _measured_offset(readings),
             "in_place": not mismatch,
             "proof": "its clock code, run in a child",
         }
@@ -222,10 +222,10 @@ class Clocks:
 
     def describe_active(self) -> list[str]:
         """Return a description of each process whose clock this run has skewed."""
-        return [f"the clock of process {process_at(where).pid} is wrong" for _, where, _ in self._claims.own_claims("clock")]
+        return [f"the clock of process {process_from_key(where).pid} is wrong" for _, where, _ in self._claims.own_claims("clock")]
 
 
-def _change(request: dict[str, Any], now: int) -> Change:
+def _parse_change(request: dict[str, Any], now: int) -> Change:
     period = int(request.get("strobe_period_ns") or 0)
     return Change(
         now,
@@ -236,28 +236,28 @@ def _change(request: dict[str, Any], now: int) -> Change:
     )
 
 
-def _is_wrong(pid: int) -> bool:
+def _is_skewed(pid: int) -> bool:
     try:
         return is_patched(pid)
     except OSError:
         return False
 
 
-def _compare(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int, Seen]]:
+def _compare_clocks(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int, ClockReading]]:
     """Compare each process's clock with its expected parameters. Return (the first mismatch or "", the readings by pid)."""
     images = {}
     for pid in pids:
         try:
-            images[pid] = vdso.read_whole(pid)
+            images[pid] = vdso.read_vdso(pid)
         except (OSError, Unpatchable):
             continue  # the process has exited or is 32-bit; reported below
-    readings = observe(images)
+    readings = read_clocks(images)
     for pid in pids:
         if pid not in readings or pid not in wanted:
             return f"the clock of process {pid} could not be read", readings
         (before, observed, after), params = readings[pid], wanted[pid]
         # The reading was taken at some true time between `before` and `after`. A strobe edge can put `low` above `high`.
-        low, high = params.skewed_time(before) - READ_BACK_NS, params.skewed_time(after) + READ_BACK_NS
+        low, high = params.skewed_time(before) - TOLERANCE_NS, params.skewed_time(after) + TOLERANCE_NS
         if not min(low, high) <= observed <= max(low, high):
             return (
                 f"process {pid} should see {(params.skewed_time(before) - before) / 1e9:.3f} s, it sees {(observed - before) / 1e9:.3f} s",
@@ -266,5 +266,5 @@ def _compare(wanted: dict[int, Params], pids: list[int]) -> tuple[str, dict[int,
     return "", readings
 
 
-def _offset(readings: dict[int, Seen]) -> int:
+def _measured_offset(readings: dict[int, ClockReading]) -> int:
     return next((each.shown - (each.before + each.after) // 2 for each in readings.values()), 0)

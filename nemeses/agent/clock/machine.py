@@ -14,17 +14,17 @@ import os
 import time
 from typing import Any, NamedTuple
 
-from ..undo.claims import Dropped, Taken
-from ..undo.kinds import Kind, register
+from ..undo.claims import ReleaseResult, ClaimResult
+from ..undo.kinds import ValueKind, register_kind
 from ..undo.ledger import Ledger
 
-READ_BACK_NS = 50_000_000
-FIRST_PIDS = 4026531836  # inode of the initial pid namespace (PROC_PID_INIT_INO); containers have others
-MARKERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
+TOLERANCE_NS = 50_000_000
+INITIAL_PID_NAMESPACE = 4026531836  # inode of the initial pid namespace (PROC_PID_INIT_INO); containers have others
+CONTAINER_MARKERS = ("/.dockerenv", "/run/.containerenv", "/run/systemd/container")
 HOST = "host"  # the claim key: a machine has only one real clock
 
 
-class Held(NamedTuple):
+class ClockBump(NamedTuple):
     """One fault's change: the selected nodes on this host, the offset, and the start time (time.monotonic)."""
 
     nodes: list[str]
@@ -32,13 +32,13 @@ class Held(NamedTuple):
     since: float
 
 
-def why_shared(root: str = "") -> str:
+def shared_clock_reason(root: str = "") -> str:
     """Return the reason why other systems may share this machine's clock, or "". `root` is prefixed to the paths that are examined."""
-    for marker in MARKERS:
+    for marker in CONTAINER_MARKERS:
         if os.path.exists(root + marker):
             return f"it is a container ({marker}): its clock is its host's"
     try:
-        if os.stat(f"{root}/proc/self/ns/pid").st_ino != FIRST_PIDS:
+        if os.stat(f"{root}/proc/self/ns/pid").st_ino != INITIAL_PID_NAMESPACE:
             return "it has a pid namespace of its own, as containers have: its clock is its host's"
         with open(f"{root}/proc/1/environ", "rb") as file:
             if any(item.startswith(b"container=") for item in file.read().split(b"\0")):
@@ -50,7 +50,7 @@ def why_shared(root: str = "") -> str:
 
 def real_clock_mechanism() -> dict[str, Any]:
     """Report whether the real clock could be set. This does not try it, because that would affect the whole host."""
-    if why := why_shared():
+    if why := shared_clock_reason():
         return {"works": False, "why": why, "mend": "leave real = true out: the clocks of the node's processes can be wrong"}
     try:
         with open("/proc/self/status") as file:
@@ -73,7 +73,7 @@ def set_clock_difference(nanoseconds: int) -> None:
     time.clock_settime_ns(time.CLOCK_REALTIME, time.clock_gettime_ns(time.CLOCK_MONOTONIC) + nanoseconds)
 
 
-class MachineClock(Kind):
+class MachineClock(ValueKind):
     """The wall clock minus the monotonic clock (ns) as a claimable value. Each claim requests an offset, and offsets add up."""
 
     name = "real-clock"
@@ -96,7 +96,7 @@ class MachineClock(Kind):
         return "the machine's own clock"
 
 
-register(MachineClock())
+register_kind(MachineClock())
 
 
 class RealClock:
@@ -104,7 +104,7 @@ class RealClock:
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._faults: dict[str, Held] = {}
+        self._faults: dict[str, ClockBump] = {}
 
     def bump(self, token: str, clocks: dict[str, dict[str, Any]]) -> dict[str, Any]:
         """Set the machine's clock forward or back, and return evidence in the same format as for a patched clock."""
@@ -113,7 +113,7 @@ class RealClock:
         has_drift_or_strobe = any(request.get("rate", 1.0) != 1.0 or request.get("strobe_ns") for request in clocks.values())
         if len(offsets) != 1 or has_drift_or_strobe:
             return {"mechanism": "clock_settime", "in_place": False, "why": "a machine's own clock can only be bumped", "nodes": {}}
-        self._faults[token] = Held(list(clocks), offsets.pop(), start)
+        self._faults[token] = ClockBump(list(clocks), offsets.pop(), start)
         taken = self._claim()
         return {
             "mechanism": "clock_settime",
@@ -121,14 +121,14 @@ class RealClock:
             "took_ms": round((time.monotonic() - start) * 1e3, 2),
         }
 
-    def _claim(self) -> Taken:
+    def _claim(self) -> ClaimResult:
         return self._claims.acquire(MachineClock.name, {HOST: sum(fault.offset_ns for fault in self._faults.values())})[HOST]
 
-    def _verify(self, nodes: list[str], now: Taken | Dropped, true: int | None) -> dict[str, Any]:
+    def _verify(self, nodes: list[str], now: ClaimResult | ReleaseResult, true: int | None) -> dict[str, Any]:
         if now.value is None or now.why:
             return {"in_place": False, "nodes": {}, "why": f"the machine's clock was not set: {now.why}"}
         deviation = clock_difference() - now.value
-        is_verified = abs(deviation) <= READ_BACK_NS
+        is_verified = abs(deviation) <= TOLERANCE_NS
         report = {"pids": [], "offset_ns": clock_difference() - (now.value if true is None else true), "in_place": is_verified}
         report["proof"] = "wall clock against monotonic clock"
         if now.others:
@@ -142,13 +142,13 @@ class RealClock:
         if fault is None:
             return {"exercised": False, "in_place": True, "nodes": {}}
         wanted = self._claims.value(MachineClock.name, HOST)
-        exercised = wanted is not None and abs(clock_difference() - wanted) <= READ_BACK_NS
+        exercised = wanted is not None and abs(clock_difference() - wanted) <= TOLERANCE_NS
         if self._faults:
             taken = self._claim()
             proof = self._verify(fault.nodes, taken, taken.was)
         else:
             ended = self._claims.release(MachineClock.name, [HOST]).get(HOST)
-            proof = self._verify(fault.nodes, ended or Dropped(clock_difference(), ()), None)
+            proof = self._verify(fault.nodes, ended or ReleaseResult(clock_difference(), ()), None)
         return {**proof, "exercised": exercised, "lasted_s": round(time.monotonic() - fault.since, 3)}
 
     def reapply(self, places: dict[str, Any]) -> None:

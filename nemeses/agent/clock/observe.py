@@ -16,13 +16,13 @@ import os
 import struct
 from typing import NamedTuple
 
-from .vdso import Memory, base_of, image
+from .vdso import VdsoMemory, vdso_address, plan_patch
 
-CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
-ANSWER = struct.Struct("<qqq")
+SYS_CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
+READING_FORMAT = struct.Struct("<qqq")
 
 
-class Seen(NamedTuple):
+class ClockReading(NamedTuple):
     """One clock reading in nanoseconds: the time that the vDSO returned (`shown`), and the true time just before and after."""
 
     before: int
@@ -30,12 +30,12 @@ class Seen(NamedTuple):
     after: int
 
 
-def observe(images: dict[int, bytes]) -> dict[int, Seen]:
+def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
     """Run each vDSO image and return the readings by pid, omitting images that could not be run.
 
     This costs one fork, plus 0.1 ms for each image.
     """
-    entry = image().clock_gettime
+    entry = plan_patch().clock_gettime
     (request_read, request_write), (reply_read, reply_write) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
@@ -45,7 +45,7 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
             os.close(reply_read)
             # Take one reading for each byte that the parent sends, until it closes the pipe.
             while os.read(request_read, 1):
-                os.write(reply_write, ANSWER.pack(*_run(entry)))
+                os.write(reply_write, READING_FORMAT.pack(*_take_reading(entry)))
             exit_code = 0
         finally:
             os._exit(exit_code)
@@ -53,12 +53,12 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
     os.close(reply_write)
     readings = {}
     try:
-        with contextlib.suppress(OSError, struct.error), Memory(child) as memory:  # the child is not writable, or crashed
+        with contextlib.suppress(OSError, struct.error), VdsoMemory(child) as memory:  # the child is not writable, or crashed
             for pid, vdso_code in images.items():
                 # The child is waiting on the pipe, so it is not executing the vDSO that is being replaced.
                 memory.write(0, vdso_code)
                 os.write(request_write, b".")
-                readings[pid] = Seen(*ANSWER.unpack(os.read(reply_read, ANSWER.size)))
+                readings[pid] = ClockReading(*READING_FORMAT.unpack(os.read(reply_read, READING_FORMAT.size)))
     finally:
         os.close(request_write)
         os.close(reply_read)
@@ -66,24 +66,24 @@ def observe(images: dict[int, bytes]) -> dict[int, Seen]:
     return readings
 
 
-def _run(entry: int) -> Seen:
+def _take_reading(entry: int) -> ClockReading:
     """Call clock_gettime at offset `entry` of this process's vDSO, between two system calls that read the true time."""
-    base = base_of("self")
+    base = vdso_address("self")
     vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(16)
 
     def true_time() -> int:
-        libc.syscall(CLOCK_GETTIME, 0, buffer)
-        return _ns(buffer)
+        libc.syscall(SYS_CLOCK_GETTIME, 0, buffer)
+        return _timespec_to_ns(buffer)
 
     true_time()  # the first call through ctypes is slow
     before = true_time()
     vdso_clock_gettime(0, ctypes.cast(buffer, ctypes.c_void_p))
-    answer = _ns(buffer)
-    return Seen(before, answer, true_time())
+    answer = _timespec_to_ns(buffer)
+    return ClockReading(before, answer, true_time())
 
 
-def _ns(buffer: ctypes.Array[ctypes.c_char]) -> int:
+def _timespec_to_ns(buffer: ctypes.Array[ctypes.c_char]) -> int:
     seconds, nanoseconds = struct.unpack("<qq", buffer.raw)
     return int(seconds * 1_000_000_000 + nanoseconds)

@@ -11,20 +11,20 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .observe import observe
-from .vdso import Unpatchable, image, read_whole
+from .observe import read_clocks
+from .vdso import Unpatchable, plan_patch, read_vdso
 
 
-def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
+def measure_offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     """Return the clock offset of each node, given its pids.
 
     A node's result has "low" and "high", bounds in nanoseconds on how far its clock is ahead of this machine's; "now", this machine's time
     at the reading; and "boot", the machine's boot id. If the clock could not be read, it has only "why". This costs 0.1 ms for each node,
     plus a fork if any is patched.
     """
-    found = {node: _code(pids) for node, pids in nodes.items()}
-    patched = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != image().pristine}
-    readings = observe(patched) if patched else {}
+    found = {node: _read_vdso(pids) for node, pids in nodes.items()}
+    patched = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != plan_patch().pristine}
+    readings = read_clocks(patched) if patched else {}
     machine_info = {"now": time.time_ns(), "boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip()}
     results: dict[str, Any] = {}
     for number, (node, code) in enumerate(found.items()):
@@ -43,12 +43,12 @@ def offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     return {"nodes": results}
 
 
-def _code(pids: Sequence[int]) -> bytes | str:
+def _read_vdso(pids: Sequence[int]) -> bytes | str:
     """Return the vDSO of the first of these processes that can be read, or a string that says why none can."""
     why = "it has no process"
     for pid in pids:
         try:
-            return read_whole(pid)
+            return read_vdso(pid)
         except (OSError, Unpatchable) as error:
             why = str(error)
     return why

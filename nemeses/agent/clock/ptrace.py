@@ -18,14 +18,14 @@ import platform
 import struct
 import time
 
-from ..busy import stretch
-from ..processes.process import stat
+from ..busy import scale_timeout
+from ..processes.process import read_stat
 
 PEEK, POKE, DETACH, GETREGSET, SEIZE, INTERRUPT = 2, 5, 17, 0x4204, 0x4206, 0x4207
-WALL = 0x40000000  # __WALL: waitpid also reports threads
+WAIT_ALL = 0x40000000  # __WALL: waitpid also reports threads
 NT_PRSTATUS = 1
-STOP_LIMIT_S = 3.0  # 23 JVM threads on two busy CPUs took 0.44 s; a thread in uninterruptible sleep never stops
-PC_AT = 256 if platform.machine() in ("aarch64", "arm64") else 128  # offset of the program counter in the register set
+STOP_TIMEOUT_S = 3.0  # 23 JVM threads on two busy CPUs took 0.44 s; a thread in uninterruptible sleep never stops
+PC_OFFSET = 256 if platform.machine() in ("aarch64", "arm64") else 128  # offset of the program counter in the register set
 
 _libc = ctypes.CDLL(None, use_errno=True)
 _libc.ptrace.restype = ctypes.c_long
@@ -42,16 +42,16 @@ def _ptrace(request: int, tid: int, address: int = 0, data: int = 0) -> int:
     return int(result)
 
 
-class Stopped:
+class StoppedProcess:
     """A context manager that keeps all threads of a process stopped. Signals that arrive meanwhile are delivered afterwards."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self._threads: dict[int, int] = {}  # thread id -> signal to deliver on resuming (0: none), or -1 if the thread has exited
 
-    def __enter__(self) -> Stopped:
+    def __enter__(self) -> StoppedProcess:
         try:
-            deadline = time.monotonic() + stretch(STOP_LIMIT_S)
+            deadline = time.monotonic() + scale_timeout(STOP_TIMEOUT_S)
             while True:  # a thread that starts while others are being stopped is found by the next pass
                 new_threads = [tid for tid in self._list_threads() if tid not in self._threads]
                 if not new_threads:
@@ -87,7 +87,7 @@ class Stopped:
         except (ProcessLookupError, PermissionError) as error:
             # Linux also answers EPERM for a thread that has exited but has not been reaped (state Z or X). Only for a live
             # thread does it mean that we lack permission.
-            found = stat(self.pid, tid)
+            found = read_stat(self.pid, tid)
             if isinstance(error, PermissionError) and found is not None and found.state not in "ZX":
                 raise
             self._threads[tid] = -1
@@ -102,7 +102,7 @@ class Stopped:
     def _wait(self, tid: int, deadline: float) -> int:
         """Wait until the thread stops. Return the signal that it stopped for, 0 for our interrupt or a group stop, or -1 if it exited."""
         while True:
-            found, status = os.waitpid(tid, WALL | os.WNOHANG)
+            found, status = os.waitpid(tid, WAIT_ALL | os.WNOHANG)
             if found == tid:
                 if not os.WIFSTOPPED(status):
                     return -1
@@ -110,7 +110,7 @@ class Stopped:
                 # unless `_detach` passes it on.
                 return os.WSTOPSIG(status) if status >> 16 == 0 else 0
             if time.monotonic() > deadline:
-                raise TimeoutError(errno.ETIMEDOUT, f"thread {tid} of process {self.pid} did not stop within {stretch(STOP_LIMIT_S):g} s")
+                raise TimeoutError(errno.ETIMEDOUT, f"thread {tid} of process {self.pid} did not stop within {scale_timeout(STOP_TIMEOUT_S):g} s")
             time.sleep(0.0001)
 
     def _detach(self) -> None:
@@ -135,7 +135,7 @@ class Stopped:
             _ptrace(GETREGSET, tid, NT_PRSTATUS, ctypes.addressof(iovec))
         except ProcessLookupError:
             return []
-        return [int(struct.unpack_from("<Q", registers.raw, PC_AT)[0])]
+        return [int(struct.unpack_from("<Q", registers.raw, PC_OFFSET)[0])]
 
     def poke(self, address: int, data: bytes) -> None:
         """Write to the process's memory through ptrace, for systems that forbid writing to /proc/PID/mem."""

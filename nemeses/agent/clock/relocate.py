@@ -22,29 +22,29 @@ from __future__ import annotations
 import platform
 import struct
 
-ARM = platform.machine() in ("aarch64", "arm64")
-JUMP = 5  # size in bytes of an x86_64 jump
+IS_ARM = platform.machine() in ("aarch64", "arm64")
+JUMP_SIZE = 5  # size in bytes of an x86_64 jump
 
 
-def jump(source: int, target: int) -> bytes:
+def encode_jump(source: int, target: int) -> bytes:
     """Return the machine code of a jump from offset `source` to offset `target`."""
-    if ARM:
+    if IS_ARM:
         # The `b` instruction holds a 26-bit distance, counted in 4-byte instructions from its own address.
         return struct.pack("<I", 0x14000000 | ((target - source) >> 2 & 0x3FFFFFF))
     # `jmp rel32` counts from the end of the instruction.
-    return b"\xe9" + struct.pack("<i", target - (source + JUMP))
+    return b"\xe9" + struct.pack("<i", target - (source + JUMP_SIZE))
 
 
-def moved_prologue(code: bytes, start: int, target: int) -> bytes | None:
+def build_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the trampoline for the function at offset `start`, built to run at offset `target`, or None if it cannot be built."""
-    return _moved_arm(code, start, target) if ARM else moved_x86(code, start, target)
+    return _build_arm_trampoline(code, start, target) if IS_ARM else build_x86_trampoline(code, start, target)
 
 
-def moved_x86(code: bytes, start: int, target: int) -> bytes | None:
+def build_x86_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the x86_64 trampoline, or None if one of the instructions that overlap the first five bytes is unknown."""
     at, moved = start, b""
-    while at - start < JUMP:
-        length = _length(code[at : at + 16])
+    while at - start < JUMP_SIZE:
+        length = _instruction_length(code[at : at + 16])
         if length == 0:
             return None
         instruction = code[at : at + length]
@@ -55,10 +55,10 @@ def moved_x86(code: bytes, start: int, target: int) -> bytes | None:
             instruction = instruction[:-4] + struct.pack("<i", displacement + at - (target + len(moved)))
         moved += instruction
         at += length
-    return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP))
+    return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP_SIZE))
 
 
-def _length(code: bytes) -> int:
+def _instruction_length(code: bytes) -> int:
     """Return the length of the first x86_64 instruction, or 0 if it is not one that compilers begin functions with."""
     if code[:4] == b"\xf3\x0f\x1e\xfa":  # endbr64
         return 4
@@ -88,7 +88,7 @@ def _is_rip_relative(instruction: bytes) -> bool:
     return instruction[prefix] == 0x8D and instruction[prefix + 1] >> 6 == 0
 
 
-def _moved_arm(code: bytes, start: int, target: int) -> bytes | None:
+def _build_arm_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the aarch64 trampoline, which moves a single instruction, or None if that instruction depends on its own address."""
     (word,) = struct.unpack_from("<I", code, start)
     is_pc_relative = (
@@ -98,4 +98,4 @@ def _moved_arm(code: bytes, start: int, target: int) -> bytes | None:
         or word & 0x7E000000 in (0x34000000, 0x36000000)  # cbz, tbz
         or word & 0x3B000000 == 0x18000000  # ldr literal
     )
-    return None if is_pc_relative else struct.pack("<I", word) + jump(target + 4, start + 4)
+    return None if is_pc_relative else struct.pack("<I", word) + encode_jump(target + 4, start + 4)

@@ -27,7 +27,7 @@ class Stub(NamedTuple):
     moved: int
 
 
-MAGIC, LIVE, MASK, OWNER, BANKS = 0x00, 0x08, 0x0C, 0x10, (0x18, 0x40)
+MAGIC_OFFSET, LIVE_OFFSET, MASK_OFFSET, OWNER_OFFSET, BANK_OFFSETS = 0x00, 0x08, 0x0C, 0x10, (0x18, 0x40)
 
 X86_64 = Stub(
     bytes.fromhex(
@@ -61,6 +61,6 @@ AARCH64 = Stub(
 )
 
 
-def native() -> Stub | None:
+def native_stub() -> Stub | None:
     """Return the stub for this machine's architecture, or None if there is none."""
     return {"x86_64": X86_64, "amd64": X86_64, "aarch64": AARCH64, "arm64": AARCH64}.get(platform.machine().lower())

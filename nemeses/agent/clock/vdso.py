@@ -30,13 +30,13 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from ..errors import Refused
-from .ptrace import Stopped
-from .relocate import jump, moved_prologue
-from .stubs import BANKS, LIVE, MAGIC, OWNER, native
+from .ptrace import StoppedProcess
+from .relocate import encode_jump, build_trampoline
+from .stubs import BANK_OFFSETS, LIVE_OFFSET, MAGIC_OFFSET, OWNER_OFFSET, native_stub
 
 SYSINFO_EHDR = 33  # the auxiliary vector's key for the vDSO's address
-ENTRY_TRIES = 200
-BANK = "<qqqqq"  # struct format of Params
+MAX_PATCH_ATTEMPTS = 200
+BANK_FORMAT = "<qqqqq"  # struct format of Params
 
 
 class Params(NamedTuple):
@@ -66,7 +66,7 @@ class Hook(NamedTuple):
     jump: bytes
 
 
-class Image(NamedTuple):
+class PatchPlan(NamedTuple):
     """This machine's unpatched vDSO (`pristine`) and the plan for patching it.
 
     `clock_gettime` and `stub_at` are offsets into the vDSO, and `code` is the stub to write there.
@@ -84,7 +84,7 @@ class Unpatchable(Refused):
     """The clock of a process, or of every process on this machine, cannot be patched. The message says why."""
 
 
-def base_of(pid: object) -> int:
+def vdso_address(pid: object) -> int:
     """Return the address of a process's vDSO. It comes from the auxiliary vector, which is faster to read than /proc/PID/maps."""
     with open(f"/proc/{pid}/auxv", "rb") as file:
         vector = file.read()
@@ -96,16 +96,16 @@ def base_of(pid: object) -> int:
 
 
 @lru_cache(maxsize=1)
-def image() -> Image:
+def plan_patch() -> PatchPlan:
     """Read the agent's own vDSO and plan the patch. Raise Unpatchable if this machine's vDSO cannot be patched."""
-    stub = native()
+    stub = native_stub()
     if stub is None:
         raise Unpatchable(f"there is no clock stub for {os.uname().machine}")
-    start, end = _own_range()
+    start, end = _own_vdso_range()
     with open("/proc/self/mem", "rb", buffering=0) as memory:
         pristine = os.pread(memory.fileno(), end - start, start)
-    names, loaded = _symbols(pristine)
-    at = _room(pristine, loaded, len(stub.code) + 64)  # 64 more bytes for the trampoline
+    names, loaded = _parse_elf(pristine)
+    at = _find_free_space(pristine, loaded, len(stub.code) + 64)  # 64 more bytes for the trampoline
     targets = [("clock_gettime", stub.clock_gettime), ("gettimeofday", stub.gettimeofday)] + ([("time", stub.time)] if stub.time else [])
     # The symbols are named __vdso_* on x86_64 and __kernel_* on aarch64.
     entries = {name: names.get("__vdso_" + name, names.get("__kernel_" + name)) for name, _ in targets}
@@ -115,17 +115,17 @@ def image() -> Image:
     for name, target in targets:
         where = entries[name]
         if where:
-            code = jump(where, at + target)
+            code = encode_jump(where, at + target)
             hooks.append(Hook(where, pristine[where : where + len(code)], code))
     clock_gettime_at = entries["clock_gettime"]
     # Only clock_gettime needs a trampoline, because the stub's other entry points call it. The trampoline replaces the
     # system call at the end of the stub.
-    trampoline = moved_prologue(pristine, clock_gettime_at, at + stub.moved)
+    trampoline = build_trampoline(pristine, clock_gettime_at, at + stub.moved)
     code = stub.code[: stub.moved] + trampoline if trampoline else stub.code
-    return Image(pristine, clock_gettime_at, at, code, tuple(hooks), bool(trampoline))
+    return PatchPlan(pristine, clock_gettime_at, at, code, tuple(hooks), bool(trampoline))
 
 
-def _own_range() -> tuple[int, int]:
+def _own_vdso_range() -> tuple[int, int]:
     """Return the start and end address of the agent's own vDSO."""
     with open("/proc/self/maps") as file:
         for line in file:
@@ -135,7 +135,7 @@ def _own_range() -> tuple[int, int]:
     raise Unpatchable("this kernel gives processes no vDSO")
 
 
-def _symbols(pristine: bytes) -> tuple[dict[str, int], int]:
+def _parse_elf(pristine: bytes) -> tuple[dict[str, int], int]:
     """Parse the vDSO as a 64-bit ELF file. Return its dynamic symbols (name -> offset) and the end of its loaded segment."""
     (headers,) = struct.unpack_from("<Q", pristine, 32)  # e_phoff: where the program headers begin
     size, count = struct.unpack_from("<HH", pristine, 54)  # e_phentsize, e_phnum
@@ -157,7 +157,7 @@ def _symbols(pristine: bytes) -> tuple[dict[str, int], int]:
     return found, loaded
 
 
-def _room(pristine: bytes, loaded: int, need: int) -> int:
+def _find_free_space(pristine: bytes, loaded: int, need: int) -> int:
     """Return an aligned offset with `need` unused bytes behind it, for the stub.
 
     Prefer the zeros at the end of the image. Otherwise overwrite what follows the loaded segment: section headers, which nothing reads.
@@ -168,14 +168,14 @@ def _room(pristine: bytes, loaded: int, need: int) -> int:
     raise Unpatchable(f"the vDSO has no {need} free bytes")
 
 
-class Memory:
+class VdsoMemory:
     """A context manager for reading and writing a process's vDSO."""
 
     def __init__(self, pid: int) -> None:
-        self.pid, self.base = pid, base_of(pid)
+        self.pid, self.base = pid, vdso_address(pid)
         self._fd = os.open(f"/proc/{pid}/mem", os.O_RDWR | os.O_CLOEXEC)
 
-    def __enter__(self) -> Memory:
+    def __enter__(self) -> VdsoMemory:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -188,7 +188,7 @@ class Memory:
             raise ProcessLookupError(errno.ESRCH, f"process {self.pid} is gone")
         return data
 
-    def write(self, at: int, data: bytes, stopped: Stopped | None = None) -> None:
+    def write(self, at: int, data: bytes, stopped: StoppedProcess | None = None) -> None:
         """Write `data` at offset `at` of the vDSO, through ptrace if Linux forbids writing to /proc/PID/mem.
 
         Pass `stopped` if the caller has already stopped the process.
@@ -198,7 +198,7 @@ class Memory:
         if stopped is not None:
             stopped.poke(self.base + at, data)
             return
-        with Stopped(self.pid) as stopped_process:
+        with StoppedProcess(self.pid) as stopped_process:
             # Some kernels allow this write only to a process's tracer, which we now are.
             if not self._write_via_proc(at, data):
                 stopped_process.poke(self.base + at, data)
@@ -213,44 +213,44 @@ class Memory:
             return False
 
 
-def apply(pid: int, params: Params, owner: int) -> None:
+def install_patch(pid: int, params: Params, owner: int) -> None:
     """Patch the process's wall clock with `params`, or update its existing patch. Raise OSError or Unpatchable on failure."""
-    plan = image()
-    with Memory(pid) as memory:
+    plan = plan_patch()
+    with VdsoMemory(pid) as memory:
         # The ELF header is never patched, so a different one means a vDSO to which our offsets do not apply.
         if memory.read(0, 64) != plan.pristine[:64]:
             raise Unpatchable(f"the vDSO of process {pid} is not the one of this agent (a 32-bit program?)")
-        if _hooked(memory, plan) and owner_of(memory, plan) == owner:
+        if _is_hooked(memory, plan) and read_owner(memory, plan) == owner:
             # Already patched: fill the idle bank and only then switch to it, so that the live bank is never half written.
-            live = struct.unpack("<I", memory.read(plan.stub_at + LIVE, 4))[0]
-            memory.write(plan.stub_at + BANKS[1 - live], struct.pack(BANK, *params))
-            memory.write(plan.stub_at + LIVE, struct.pack("<I", 1 - live))
+            live = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
+            memory.write(plan.stub_at + BANK_OFFSETS[1 - live], struct.pack(BANK_FORMAT, *params))
+            memory.write(plan.stub_at + LIVE_OFFSET, struct.pack("<I", 1 - live))
             return
         code = bytearray(plan.code)
-        struct.pack_into("<Q", code, OWNER, owner)
-        struct.pack_into(BANK, code, BANKS[0], *params)
+        struct.pack_into("<Q", code, OWNER_OFFSET, owner)
+        struct.pack_into(BANK_FORMAT, code, BANK_OFFSETS[0], *params)
         writes = [(hook.at, hook.jump) for hook in plan.hooks]
         # Write the stub before the jumps, so that no jump leads to missing code if the agent dies in between.
-        _with_entries_free(memory, plan, [(plan.stub_at, bytes(code)), *writes])
+        _write_while_stopped(memory, plan, [(plan.stub_at, bytes(code)), *writes])
 
 
-def remove(pid: int) -> bool:
+def remove_patch(pid: int) -> bool:
     """Restore the original entry bytes of the clock functions, and return True if they were patched.
 
     The stub stays in memory, so that a thread that is inside it can finish. Nothing jumps to it any more.
     """
-    plan = image()
-    with Memory(pid) as memory:
+    plan = plan_patch()
+    with VdsoMemory(pid) as memory:
         if all(memory.read(hook.at, len(hook.own)) == hook.own for hook in plan.hooks):
             return False
-        _with_entries_free(memory, plan, [(hook.at, hook.own) for hook in plan.hooks])
+        _write_while_stopped(memory, plan, [(hook.at, hook.own) for hook in plan.hooks])
     return True
 
 
-def _with_entries_free(memory: Memory, plan: Image, writes: list[tuple[int, bytes]]) -> None:
+def _write_while_stopped(memory: VdsoMemory, plan: PatchPlan, writes: list[tuple[int, bytes]]) -> None:
     """Perform the writes while all threads are stopped and none is partway through a function's entry bytes."""
-    for _ in range(ENTRY_TRIES):
-        with Stopped(memory.pid) as stopped:
+    for _ in range(MAX_PATCH_ATTEMPTS):
+        with StoppedProcess(memory.pid) as stopped:
             offsets = [counter - memory.base for counter in stopped.program_counters()]
             # A thread exactly at an entry is safe: it will execute either version from its first byte. A thread further in
             # would resume in the middle of an instruction, so let the process run and try again.
@@ -261,34 +261,34 @@ def _with_entries_free(memory: Memory, plan: Image, writes: list[tuple[int, byte
     raise Unpatchable(f"a thread of process {memory.pid} never left the first bytes of a clock function")
 
 
-def _hooked(memory: Memory, plan: Image) -> bool:
+def _is_hooked(memory: VdsoMemory, plan: PatchPlan) -> bool:
     return all(memory.read(hook.at, len(hook.jump)) == hook.jump for hook in plan.hooks)
 
 
-def owner_of(memory: Memory, plan: Image) -> int:
+def read_owner(memory: VdsoMemory, plan: PatchPlan) -> int:
     """Return the owner mark in the stub of this vDSO, or 0 if there is no stub."""
-    head = memory.read(plan.stub_at, OWNER + 8)
-    return int(struct.unpack_from("<Q", head, OWNER)[0]) if head[MAGIC : MAGIC + 8] == plan.code[MAGIC : MAGIC + 8] else 0
+    head = memory.read(plan.stub_at, OWNER_OFFSET + 8)
+    return int(struct.unpack_from("<Q", head, OWNER_OFFSET)[0]) if head[MAGIC_OFFSET : MAGIC_OFFSET + 8] == plan.code[MAGIC_OFFSET : MAGIC_OFFSET + 8] else 0
 
 
-def patched_by(pid: int) -> int:
+def active_patch_owner(pid: int) -> int:
     """Return the owner mark of the process's active patch, or 0 if its clock is not patched."""
-    plan = image()
-    with Memory(pid) as memory:
-        return owner_of(memory, plan) if _hooked(memory, plan) else 0
+    plan = plan_patch()
+    with VdsoMemory(pid) as memory:
+        return read_owner(memory, plan) if _is_hooked(memory, plan) else 0
 
 
 def read_params(pid: int) -> Params | None:
     """Return the parameters of the process's active patch, or None if its clock is not patched."""
-    plan = image()
-    with Memory(pid) as memory:
-        if not _hooked(memory, plan):
+    plan = plan_patch()
+    with VdsoMemory(pid) as memory:
+        if not _is_hooked(memory, plan):
             return None
-        live = struct.unpack("<I", memory.read(plan.stub_at + LIVE, 4))[0]
-        return Params(*struct.unpack(BANK, memory.read(plan.stub_at + BANKS[live], 40)))
+        live = struct.unpack("<I", memory.read(plan.stub_at + LIVE_OFFSET, 4))[0]
+        return Params(*struct.unpack(BANK_FORMAT, memory.read(plan.stub_at + BANK_OFFSETS[live], 40)))
 
 
-def read_whole(pid: int) -> bytes:
+def read_vdso(pid: int) -> bytes:
     """Return the current content of the process's vDSO."""
-    with Memory(pid) as memory:
-        return memory.read(0, len(image().pristine))
+    with VdsoMemory(pid) as memory:
+        return memory.read(0, len(plan_patch().pristine))

@@ -24,19 +24,19 @@ from typing import Any, NamedTuple
 
 from .damageable import DamageableFiles
 
-Act = list[Any]
-GROUP = 16 << 20  # bytes written before they are synced and read back
+DamageAction = list[Any]
+SYNC_BATCH_BYTES = 16 << 20  # bytes written before they are synced and read back
 
 
-def choose(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[Act]:
+def choose_actions(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[DamageAction]:
     """Return random damage actions for a node's files, or [] if no file is long enough. `slot` is the node's index in the helix layout."""
     rng = Random(seed)
     min_size = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
-    found = [(path, *_span(damageable, path, what)) for path in damageable.files()]
+    found = [(path, *_damageable_range(damageable, path, what)) for path in damageable.files()]
     spans = _Spans([each for each in found if each[2] - each[1] >= min_size])
-    actions: dict[tuple[Any, ...], Act] = {}  # flips are deduplicated, because a second flip would undo the first
+    actions: dict[tuple[Any, ...], DamageAction] = {}  # flips are deduplicated, because a second flip would undo the first
     for _ in range(int(what["count"]) if spans.files else 0):
-        act = _DRAW[what["kind"]](rng, spans, what, slot)
+        act = _SAMPLERS[what["kind"]](rng, spans, what, slot)
         if act is not None:
             actions[tuple(act) if act[0] == "flip" else (len(actions),)] = act
     return list(actions.values())
@@ -53,7 +53,7 @@ class _Spans:
         return rng.choices(self.files, cum_weights=self._cumulative_sizes)[0]
 
 
-def _span(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple[int, int]:
+def _damageable_range(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple[int, int]:
     try:
         file = damageable.open(path, os.O_RDONLY)
     except OSError:
@@ -63,7 +63,7 @@ def _span(damageable: DamageableFiles, path: str, what: dict[str, Any]) -> tuple
     return int(what["start"]), min(size, int(what["end"]) or size)
 
 
-def _mine(offset: int, what: dict[str, Any], slot: int) -> bool:
+def _may_damage(offset: int, what: dict[str, Any], slot: int) -> bool:
     """Return True if the chunk at this offset may be damaged on this node.
 
     In the helix layout, chunk i may be damaged only on f = what["most"] consecutive nodes out of n, starting from a node that rotates with
@@ -74,21 +74,21 @@ def _mine(offset: int, what: dict[str, Any], slot: int) -> bool:
     return (offset // int(what["chunk"]) - slot) % int(what["nodes"]) < int(what["most"])
 
 
-def _flip(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
+def _sample_flip(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
     for _ in range(64):  # a file may have no chunk that belongs to this node
         path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end)
-        if _mine(offset, what, slot):
+        if _may_damage(offset, what, slot):
             return ["flip", path, offset, rng.randrange(8)]
     return None
 
 
-def _cut(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
+def _sample_truncation(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
     path, start, end = spans.sample(rng)
     return ["cut", path, min(end - start, rng.randint(1, max(1, int(what["bytes"]))))]
 
 
-def _copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
+def _sample_copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
     chunk = int(what["chunk"])
     for _ in range(64):
         path, start, end = spans.sample(rng)
@@ -96,30 +96,30 @@ def _copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | 
         if len(chunk_indexes) < 2:
             continue
         source, target = rng.sample(chunk_indexes, 2)
-        if _mine(target * chunk, what, slot):
+        if _may_damage(target * chunk, what, slot):
             return ["copy", path, source * chunk, target * chunk, chunk]
     return None
 
 
-def _restore(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> Act | None:
+def _sample_restore(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) -> DamageAction | None:
     chunk = int(what["chunk"])
     for _ in range(64):
         path, start, end = spans.sample(rng)
         offset = rng.randrange(start, end) // chunk * chunk
-        if offset >= start and _mine(offset, what, slot):
+        if offset >= start and _may_damage(offset, what, slot):
             return ["restore", path, offset, min(chunk, end - offset)]
     return None
 
 
-_DRAW: dict[str, Callable[[Random, _Spans, dict[str, Any], int], Act | None]] = {
-    "flip": _flip,
-    "cut": _cut,
-    "copy": _copy,
-    "restore": _restore,
+_SAMPLERS: dict[str, Callable[[Random, _Spans, dict[str, Any], int], DamageAction | None]] = {
+    "flip": _sample_flip,
+    "cut": _sample_truncation,
+    "copy": _sample_copy,
+    "restore": _sample_restore,
 }
 
 
-def keep(damageable: DamageableFiles, acts: list[Act]) -> dict[int, bytes]:
+def save_chunks(damageable: DamageableFiles, acts: list[DamageAction]) -> dict[int, bytes]:
     """Return the current content of the chunks that "restore" actions will write back later, by action index."""
     kept = {}
     for number, act in enumerate(acts):
@@ -137,7 +137,7 @@ def _read(damageable: DamageableFiles, path: str, offset: int, size: int) -> byt
         os.close(file)
 
 
-def damage(damageable: DamageableFiles, acts: list[Act], kept: dict[int, bytes], until: float = math.inf) -> list[dict[str, Any]]:
+def apply_damage(damageable: DamageableFiles, acts: list[DamageAction], kept: dict[int, bytes], until: float = math.inf) -> list[dict[str, Any]]:
     """Perform the actions and read back their effect. Return {"act", "changed": bits or bytes, "why" on failure} for each.
 
     Files are synced in batches, because each sync takes milliseconds. Actions fail once the deadline `until` (time.monotonic) has passed.
@@ -155,7 +155,7 @@ def damage(damageable: DamageableFiles, acts: list[Act], kept: dict[int, bytes],
             size += len(written[-1].before)
         except OSError as error:
             result["why"] = f"{act[1]}: {error.strerror or error}"
-        if size > GROUP:
+        if size > SYNC_BATCH_BYTES:
             _read_back(damageable, written)
             written, size = [], 0
     _read_back(damageable, written)
@@ -174,7 +174,7 @@ def _write(damageable: DamageableFiles, result: dict[str, Any], kept: bytes | No
     """Perform one action without syncing, and return what it overwrote."""
     kind, path, *numbers = result["act"]
     if kind == "cut":
-        result["changed"] = _shorten(damageable, path, int(numbers[0]))
+        result["changed"] = _truncate(damageable, path, int(numbers[0]))
         return _Written(result, 0, b"")
     if kind == "flip":
         offset = int(numbers[0])
@@ -220,7 +220,7 @@ def _read_back(damageable: DamageableFiles, written: list[_Written]) -> None:
             result["changed"] = sum(a != b for a, b in zip(before, after))
 
 
-def _shorten(damageable: DamageableFiles, path: str, count: int) -> int:
+def _truncate(damageable: DamageableFiles, path: str, count: int) -> int:
     file = damageable.open(path, os.O_WRONLY)
     try:
         size = os.fstat(file).st_size

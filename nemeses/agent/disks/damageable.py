@@ -15,12 +15,12 @@ import stat
 from collections import Counter
 from typing import NamedTuple
 
-from .files import check_count, open_file, walk
+from .files import check_file_count, open_file, walk
 
 LINKED_ELSEWHERE = "{} has a hard link outside of the node's folder, and damage would reach that file too; replace it by a copy"
 
 
-class Part(NamedTuple):
+class DamageRoot(NamedTuple):
     """An open folder or single file in which damage is allowed. `name` is prefixed to its files' names; "" makes them relative."""
 
     name: str
@@ -39,7 +39,7 @@ class DamageableFiles:
     Files are named as in damage actions: by absolute path in a container, and otherwise relative to the data folder.
     """
 
-    def __init__(self, parts: list[Part], pattern: str) -> None:
+    def __init__(self, parts: list[DamageRoot], pattern: str) -> None:
         self.parts, self.pattern = parts, pattern
         self.deadline = math.inf  # deadline for searching (time.monotonic)
         self._link_counts: dict[int, Counter[tuple[int, int]]] = {}  # folder fd -> (device, inode) -> hard links inside the folder
@@ -55,13 +55,13 @@ class DamageableFiles:
                 continue
             for path, status in walk(part.fd, part.start, part.excluded, self.deadline):
                 name = part.name_of(path)
-                if not fits(name, path, self.pattern) or not _is_text(name):
+                if not matches_pattern(name, path, self.pattern) or not _is_valid_utf8(name):
                     continue
                 if self._is_linked_elsewhere(part, status):
                     linked_file = name
                 else:
                     found.append(name)
-                    check_count(found)
+                    check_file_count(found)
         if linked_file and not found:
             raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(linked_file))
         return sorted(found)
@@ -69,7 +69,7 @@ class DamageableFiles:
     def open(self, name: str, flags: int) -> int:
         """Open a file by name without following symbolic links, and return its descriptor. Raise OSError if it may not be damaged."""
         part, path = self._find_root(name)
-        if part is None or (self.pattern.startswith("/") and not fits(name, name, self.pattern)):
+        if part is None or (self.pattern.startswith("/") and not matches_pattern(name, name, self.pattern)):
             raise OSError(errno.EPERM, f"{name} is not among the files that may be damaged")
         flags |= os.O_CLOEXEC | os.O_NONBLOCK
         file = open_file(part.fd, path, flags) if path else os.open(f"/proc/self/fd/{part.fd}", flags)
@@ -78,7 +78,7 @@ class DamageableFiles:
             raise OSError(errno.EMLINK, LINKED_ELSEWHERE.format(name))
         return file
 
-    def _find_root(self, name: str) -> tuple[Part | None, str]:
+    def _find_root(self, name: str) -> tuple[DamageRoot | None, str]:
         """Return the root that contains a file, and the path within it ("" if the root is the file itself)."""
         for part in self.parts:
             if _is_file(part.fd):
@@ -92,7 +92,7 @@ class DamageableFiles:
                     return part, path
         return None, ""
 
-    def _is_linked_elsewhere(self, part: Part, status: os.stat_result) -> bool:
+    def _is_linked_elsewhere(self, part: DamageRoot, status: os.stat_result) -> bool:
         """Return True if a file has hard links outside this folder."""
         if status.st_nlink < 2:
             return False
@@ -113,7 +113,7 @@ class DamageableFiles:
         self.parts = []
 
 
-def fits(name: str, path: str, pattern: str) -> bool:
+def matches_pattern(name: str, path: str, pattern: str) -> bool:
     """Return True if a file matches a pattern.
 
     /app/*.log     matches the absolute name component by component, as in a shell (** matches any number of folders)
@@ -121,19 +121,19 @@ def fits(name: str, path: str, pattern: str) -> bool:
     *.log          matches the last component
     """
     if pattern.startswith("/"):
-        return _by_parts(name.split("/"), pattern.split("/"))
+        return _match_components(name.split("/"), pattern.split("/"))
     return fnmatch.fnmatchcase(path if "/" in pattern else path.rpartition("/")[2], pattern)
 
 
-def _by_parts(parts: list[str], pattern: list[str]) -> bool:
+def _match_components(parts: list[str], pattern: list[str]) -> bool:
     if not pattern:
         return not parts
     if pattern[0] == "**":
-        return any(_by_parts(parts[skipped:], pattern[1:]) for skipped in range(len(parts) + 1))
-    return bool(parts) and (parts[0] == pattern[0] or fnmatch.fnmatchcase(parts[0], pattern[0])) and _by_parts(parts[1:], pattern[1:])
+        return any(_match_components(parts[skipped:], pattern[1:]) for skipped in range(len(parts) + 1))
+    return bool(parts) and (parts[0] == pattern[0] or fnmatch.fnmatchcase(parts[0], pattern[0])) and _match_components(parts[1:], pattern[1:])
 
 
-def _is_text(path: str) -> bool:
+def _is_valid_utf8(path: str) -> bool:
     """Return False for a name that is not valid UTF-8, which could be neither reported nor replayed."""
     try:
         path.encode()

@@ -18,15 +18,15 @@ from ..processes.pauses import Pauses
 from ..undo.ledger import Ledger
 from . import damage, slow, volumes
 from .damageable import DamageableFiles
-from .files import Seen, folder
-from .full import BLOCK, Filler
-from .ownership import NotPermitted, damageable_files
-from .shutdown import revive, shut_down
-from .slow import Throttle
+from .files import FileSnapshot, opened_folder
+from .full import BLOCK_SIZE, DiskFiller
+from .ownership import NotPermitted, open_damageable_files
+from .shutdown import remount_disk, shut_down
+from .slow import DiskThrottler
 
 Places = dict[str, dict[str, Any]]
-LOOK_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
-NOT_ASKED = "the nodes have no file systems of their own: it was not known at the start that this run would need them"
+SCAN_TIMEOUT_S = 4.0  # time limit for scanning the files of all nodes; a lease lasts 8 s
+NO_VOLUMES_REASON = "the nodes have no file systems of their own: it was not known at the start that this run would need them"
 
 
 class Disks:
@@ -34,12 +34,12 @@ class Disks:
 
     def __init__(self, ledger: Ledger, pauses: Pauses) -> None:
         self._ledger, self._pauses = ledger, pauses
-        self._groups = slow.groups(ledger)
-        self._full: dict[str, dict[str, Filler]] = {}
-        self._slow: dict[str, dict[str, Throttle]] = {}
+        self._groups = slow.io_groups(ledger)
+        self._full: dict[str, dict[str, DiskFiller]] = {}
+        self._slow: dict[str, dict[str, DiskThrottler]] = {}
         self._open_files: dict[str, dict[str, DamageableFiles]] = {}  # fault id -> node -> its files, kept open while the node is killed
         self._saved_chunks: dict[str, dict[str, tuple[list[Any], dict[int, bytes]]]] = {}
-        self._snapshots: dict[str, dict[str, Seen]] = {}  # node -> its files just before the power loss
+        self._snapshots: dict[str, dict[str, FileSnapshot]] = {}  # node -> its files just before the power loss
         self.commands = {
             "disk": self.inject,
             "disk_open": lambda ask: self.open(ask["token"], ask["nodes"], ask["what"]),
@@ -51,8 +51,8 @@ class Disks:
     def mechanisms(self, own: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
         """Return the mechanism for each disk effect. `own` is the cluster's report on the run's volumes, or None without any."""
         if own is None:
-            why, hint = volumes.why_not()
-            own = {"works": False, "why": why or NOT_ASKED, "mend": hint}
+            why, hint = volumes.unavailable_reason()
+            own = {"works": False, "why": why or NO_VOLUMES_REASON, "mend": hint}
         fs = f"{own.get('fs', volumes.FS)} on a loop device"
         refused: dict[str, Any] = {key: own[key] for key in ("works", "why", "mend") if key in own and not own["works"]}
         found: dict[str, dict[str, Any]] = {
@@ -61,7 +61,7 @@ class Disks:
             "disk:full": {"name": f"fallocate, {fs}", "works": True, **refused},
             "disk:damage": {"name": "writes to the node's files", "works": True},
         }
-        throttle = slow.mechanism(self._groups)
+        throttle = slow.throttle_mechanism(self._groups)
         usable = own["works"] or not throttle["works"] or own.get("attached")
         found["disk:slow"] = throttle if usable else {"name": throttle["name"], **refused}
         return found
@@ -104,7 +104,7 @@ class Disks:
                 if node in fillers:
                     fillers[node].close()
             try:
-                results[node] = revive(self._ledger.run, node, place, self._snapshots.get(node))
+                results[node] = remount_disk(self._ledger.run, node, place, self._snapshots.get(node))
                 self._snapshots.pop(node, None)
             except OSError as error:
                 results[node] = {"in_place": False, "why": str(error), "busy": error.errno == errno.EBUSY}
@@ -116,7 +116,7 @@ class Disks:
         """Sync the nodes' volumes, so that a later power loss does not lose their current content."""
         for place in places.values():
             if place.get("device"):
-                with contextlib.suppress(FileNotFoundError), folder(place, "disk") as fd:
+                with contextlib.suppress(FileNotFoundError), opened_folder(place, "disk") as fd:
                     volumes.flush([f"/proc/self/fd/{fd}"])
         return {}
 
@@ -125,7 +125,7 @@ class Disks:
         results: dict[str, Any] = {}
         for node, place in places.items():
             try:
-                filler = fillers[node] = Filler(self._ledger.run, place, int(parameters["left"]))
+                filler = fillers[node] = DiskFiller(self._ledger.run, place, int(parameters["left"]))
                 full = filler.is_full()
                 results[node] = {"in_place": full, "free_bytes": filler.free_at_first, "pids": place["pids"]}
                 if not full:
@@ -140,7 +140,7 @@ class Disks:
         for node, place in places.items():
             try:
                 assert self._groups is not None, "the plane asks for no slow disk where there is no controller"
-                throttle = held[node] = Throttle(
+                throttle = held[node] = DiskThrottler(
                     self._groups, self._ledger.claims, node, place, int(parameters["bytes_per_s"]), int(parameters["per_s"])
                 )
                 throttle.enter()
@@ -167,13 +167,13 @@ class Disks:
         self._close_files(token)
         held, kept = self._open_files.setdefault(token, {}), self._saved_chunks.setdefault(token, {})
         results: dict[str, Any] = {}
-        until = time.monotonic() + LOOK_S
+        until = time.monotonic() + SCAN_TIMEOUT_S
         for node, place in places.items():
             try:
-                damageable, shared = damageable_files(place, what["files"], what["service"] == "down")
+                damageable, shared = open_damageable_files(place, what["files"], what["service"] == "down")
                 held[node], damageable.deadline = damageable, until
                 acts = what["exact"].get(node) or (self._choose_actions(damageable, node, what) if what["kind"] == "restore" else [])
-                kept[node] = acts, damage.keep(damageable, acts)
+                kept[node] = acts, damage.save_chunks(damageable, acts)
                 if not (acts or damageable.files()):
                     raise OSError(0, f"no file fits {what['files']}")
                 results[node] = {"in_place": True, "shared": shared}
@@ -192,13 +192,13 @@ class Disks:
 
     def _damage(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
         results: dict[str, Any] = {}
-        until = time.monotonic() + LOOK_S
+        until = time.monotonic() + SCAN_TIMEOUT_S
         try:
             for node, damageable in self._open_files.get(token, {}).items():
                 acts, kept = self._saved_chunks[token][node]
                 damageable.deadline = until
                 try:
-                    done = damage.damage(damageable, acts or self._choose_actions(damageable, node, what), kept, until)
+                    done = damage.apply_damage(damageable, acts or self._choose_actions(damageable, node, what), kept, until)
                 except OSError as error:
                     done = [{"act": [], "changed": 0, "why": str(error)}]
                 changed = [each for each in done if each["changed"]]
@@ -212,7 +212,7 @@ class Disks:
         return results
 
     def _choose_actions(self, damageable: DamageableFiles, node: str, what: dict[str, Any]) -> list[Any]:
-        return damage.choose(damageable, what, f"{what['seed']} {node}", int(what["slots"].get(node, 0)))
+        return damage.choose_actions(damageable, what, f"{what['seed']} {node}", int(what["slots"].get(node, 0)))
 
     def _close_files(self, token: str) -> None:
         for damageable in self._open_files.pop(token, {}).values():
@@ -233,7 +233,7 @@ class Disks:
         for node, filler in self._full.pop(token, {}).items():
             is_freed = filler.release_space()
             filler.close()
-            exercised = filler.min_free < BLOCK <= filler.free_at_first  # the node took the last blocks
+            exercised = filler.min_free < BLOCK_SIZE <= filler.free_at_first  # the node took the last blocks
             results[node] = {
                 "in_place": is_freed,
                 "exercised": exercised,
@@ -251,10 +251,10 @@ class Disks:
         evidence = {"exercised": exercised, "in_place": all(each["in_place"] for each in results.values()), "nodes": results}
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _throttles_of(self, node: str) -> list[Throttle]:
+    def _throttles_of(self, node: str) -> list[DiskThrottler]:
         return [held[node] for held in self._slow.values() if node in held]
 
-    def _unthrottle(self, throttle: Throttle) -> dict[str, Any]:
+    def _unthrottle(self, throttle: DiskThrottler) -> dict[str, Any]:
         throttle.update_sector_count()
         sectors = throttle.sectors
         failures, notes = throttle.undo()
@@ -267,7 +267,7 @@ class Disks:
             for node in fillers.keys() & places.keys():
                 if fillers[node].folder < 0 and places[node]["pids"]:
                     with contextlib.suppress(OSError):
-                        fillers[node] = Filler(self._ledger.run, places[node], fillers[node].bytes_to_leave)
+                        fillers[node] = DiskFiller(self._ledger.run, places[node], fillers[node].bytes_to_leave)
         for held in self._slow.values():
             for node in held.keys() & places.keys():
                 if places[node]["pids"]:

@@ -16,12 +16,12 @@ import zlib
 from collections.abc import Collection, Iterator, Sized
 from typing import Any, NamedTuple
 
-FILES_MAX = 20_000
-READ_MAX = 16 << 20  # bytes per node that are checksummed to see what a power loss changed
+MAX_FILES = 20_000
+MAX_CHECKSUM_BYTES = 16 << 20  # bytes per node that are checksummed to see what a power loss changed
 CHUNK = 1 << 20
 
 
-class Seen(NamedTuple):
+class FileSnapshot(NamedTuple):
     """A snapshot of a file: its size and, if it was read, its checksum."""
 
     size: int
@@ -49,7 +49,7 @@ def open_folder(place: dict[str, Any], which: str = "data") -> int:
 
 
 @contextlib.contextmanager
-def folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
+def opened_folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
     """Like `open_folder`, but as a context manager that closes the descriptor."""
     fd = open_folder(place, which)
     try:
@@ -58,19 +58,19 @@ def folder(place: dict[str, Any], which: str = "data") -> Iterator[int]:
         os.close(fd)
 
 
-def files(fd: int) -> list[str]:
+def list_files(fd: int) -> list[str]:
     """Return the sorted relative paths of the regular files below a folder."""
     found = []
     for path, _ in walk(fd):
         found.append(path)
-        check_count(found)
+        check_file_count(found)
     return sorted(found)
 
 
-def check_count(found: Sized) -> None:
+def check_file_count(found: Sized) -> None:
     """Raise OSError if there are too many files to examine one by one."""
-    if len(found) > FILES_MAX:
-        raise OSError(errno.EFBIG, f"more than {FILES_MAX} files: choose some by files = PATTERN")
+    if len(found) > MAX_FILES:
+        raise OSError(errno.EFBIG, f"more than {MAX_FILES} files: choose some by files = PATTERN")
 
 
 def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float = math.inf) -> Iterator[tuple[str, os.stat_result]]:
@@ -111,10 +111,10 @@ def open_file(fd: int, path: str, flags: int) -> int:
     return found
 
 
-def look(fd: int) -> dict[str, Seen]:
+def snapshot_files(fd: int) -> dict[str, FileSnapshot]:
     """Return a snapshot of all files below a folder, with checksums for up to MAX_CHECKSUM_BYTES in total."""
-    budget, found = READ_MAX, {}
-    for path in files(fd):
+    budget, found = MAX_CHECKSUM_BYTES, {}
+    for path in list_files(fd):
         with contextlib.suppress(FileNotFoundError):
             file = open_file(fd, path, os.O_RDONLY)
             try:
@@ -125,13 +125,13 @@ def look(fd: int) -> dict[str, Seen]:
                     crc, at = 0, 0
                     while data := os.pread(file, CHUNK, at):
                         crc, at = zlib.crc32(data, crc), at + len(data)
-                found[path] = Seen(size, crc)
+                found[path] = FileSnapshot(size, crc)
             finally:
                 os.close(file)
     return found
 
 
-def difference(before: dict[str, Seen], after: dict[str, Seen]) -> dict[str, int]:
+def compare_snapshots(before: dict[str, FileSnapshot], after: dict[str, FileSnapshot]) -> dict[str, int]:
     """Compare two snapshots. Count missing files, lost bytes, and files with the same size but different content."""
     gone = [path for path in before if path not in after]
     both = [(was, after[path]) for path, was in before.items() if path in after]

@@ -13,13 +13,13 @@ import os
 from typing import Any
 
 from .files import open_folder
-from .shutdown import own_device
+from .shutdown import require_own_device
 
-BLOCK = 4096
-SMALLEST = 1 << 30
+BLOCK_SIZE = 4096
+MAX_PIECE_BYTES = 1 << 30
 
 
-class Filler:
+class DiskFiller:
     """The unnamed file that fills one node's volume. `free_at_first` and `min_free` are the initial and the lowest free space."""
 
     def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
@@ -27,7 +27,7 @@ class Filler:
         self.bytes_to_leave = left
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
-            own_device(run, place, self.folder)
+            require_own_device(run, place, self.folder)
             self.fd = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=self.folder)
             self._fill()
             if (shortfall := self.bytes_to_leave - self.free_bytes()) > 0:  # the file system used blocks for our file's extents
@@ -39,12 +39,12 @@ class Filler:
 
     def _fill(self) -> None:
         """Allocate in ever smaller pieces, because the number of blocks that the file system needs for extents is not known in advance."""
-        size, piece = 0, SMALLEST
-        while piece >= BLOCK:
+        size, piece = 0, MAX_PIECE_BYTES
+        while piece >= BLOCK_SIZE:
             room = self.free_bytes() - self.bytes_to_leave
-            if room < BLOCK:
+            if room < BLOCK_SIZE:
                 return
-            amount = min(piece, room // BLOCK * BLOCK)
+            amount = min(piece, room // BLOCK_SIZE * BLOCK_SIZE)
             try:
                 os.posix_fallocate(self.fd, size, amount)
                 size += amount
@@ -52,7 +52,7 @@ class Filler:
                 if error.errno != errno.ENOSPC:
                     raise
                 size = os.fstat(self.fd).st_size
-                piece = amount // 2 // BLOCK * BLOCK
+                piece = amount // 2 // BLOCK_SIZE * BLOCK_SIZE
 
     def free_bytes(self) -> int:
         """Return the number of bytes that the node can still write."""
@@ -63,7 +63,7 @@ class Filler:
         """Return True if a trial allocation fails with ENOSPC. The trial's space is freed again."""
         size = os.fstat(self.fd).st_size
         try:
-            os.posix_fallocate(self.fd, size, self.bytes_to_leave + 64 * BLOCK)
+            os.posix_fallocate(self.fd, size, self.bytes_to_leave + 64 * BLOCK_SIZE)
         except OSError as error:
             return error.errno == errno.ENOSPC
         finally:
@@ -81,7 +81,7 @@ class Filler:
         if self.fd >= 0:
             os.close(self.fd)
             self.fd = -1
-        return self.folder < 0 or self.free_bytes() > self.bytes_to_leave + BLOCK
+        return self.folder < 0 or self.free_bytes() > self.bytes_to_leave + BLOCK_SIZE
 
     def close(self) -> None:
         """Close the descriptors, which would keep the disk from being unmounted. This is idempotent."""

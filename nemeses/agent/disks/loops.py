@@ -19,9 +19,9 @@ from pathlib import Path
 
 SET_FD, CLR_FD, SET_STATUS64, GET_FREE = 0x4C00, 0x4C01, 0x4C04, 0x4C82
 AUTOCLEAR = 4
-INFO = struct.Struct("=5Q4I64s64s32s2Q")  # struct loop_info64
+LOOP_INFO = struct.Struct("=5Q4I64s64s32s2Q")  # struct loop_info64
 LOOP_MAJOR = 7
-TRIES = 32
+MAX_ATTACH_ATTEMPTS = 32
 PREFIX = "splitbrain-"
 CONTROL = "/dev/loop-control"
 
@@ -39,7 +39,7 @@ def attach(image: str, autoclear: bool) -> tuple[str, int]:
     control = os.open(CONTROL, os.O_RDWR | os.O_CLOEXEC)
     file = os.open(image, os.O_RDWR | os.O_CLOEXEC)
     try:
-        for _ in range(TRIES):  # another process may take the free one first
+        for _ in range(MAX_ATTACH_ATTEMPTS):  # another process may take the free one first
             number = fcntl.ioctl(control, GET_FREE)
             device = f"/dev/loop{number}"
             try:
@@ -54,12 +54,12 @@ def attach(image: str, autoclear: bool) -> tuple[str, int]:
                     raise
                 continue
             name = os.path.basename(image).encode()[:63]
-            fcntl.ioctl(loop, SET_STATUS64, INFO.pack(0, 0, 0, 0, 0, 0, 0, 0, AUTOCLEAR if autoclear else 0, name, b"", b"", 0, 0))
+            fcntl.ioctl(loop, SET_STATUS64, LOOP_INFO.pack(0, 0, 0, 0, 0, 0, 0, 0, AUTOCLEAR if autoclear else 0, name, b"", b"", 0, 0))
             return device, loop
     finally:
         os.close(file)
         os.close(control)
-    raise OSError(errno.EBUSY, f"no loop device could be attached in {TRIES} tries")
+    raise OSError(errno.EBUSY, f"no loop device could be attached in {MAX_ATTACH_ATTEMPTS} tries")
 
 
 def detach(device: str) -> None:
@@ -74,7 +74,7 @@ def detach(device: str) -> None:
         os.close(loop)
 
 
-def backing(device: str) -> str:
+def backing_file_name(device: str) -> str:
     """Return the base name of the file behind a device, given as /dev/loop3 or 7:3, or "" if there is none."""
     sysfs_path = f"/sys/dev/block/{device}" if ":" in device else f"/sys/block/{os.path.basename(device)}"
     with contextlib.suppress(OSError):
@@ -92,12 +92,12 @@ def device_of(path: str | int) -> str:
 
 def belongs_to(run: str, device: str) -> bool:
     """Return True if this run created the device. No other device may be shut down or filled."""
-    return bool(run) and backing(device).startswith(f"{PREFIX}{run}-")
+    return bool(run) and backing_file_name(device).startswith(f"{PREFIX}{run}-")
 
 
 def devices_of(run: str) -> Iterator[str]:
     """Yield the paths of a run's devices, or of all runs' devices if `run` is ""."""
     for folder in sorted(Path("/sys/block").glob("loop*")):
-        name = backing(f"/dev/{folder.name}")
+        name = backing_file_name(f"/dev/{folder.name}")
         if name.startswith(f"{PREFIX}{run}-" if run else PREFIX) and name.endswith(".img"):
             yield f"/dev/{folder.name}"

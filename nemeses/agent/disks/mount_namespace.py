@@ -17,36 +17,36 @@ from typing import Any
 
 from . import loops, volumes
 
-NEW_MOUNTS = 0x20000  # CLONE_NEWNS
+CLONE_NEWNS = 0x20000  # CLONE_NEWNS
 RECURSIVE, SLAVE = 1 << 14, 1 << 19  # the host's mounts propagate to us, but ours do not propagate to the host
-MEND = "run as root, where mount namespaces and loop devices are allowed"
+HINT = "run as root, where mount namespaces and loop devices are allowed"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def enter(pid: int) -> None:
+def enter_mount_namespace(pid: int) -> None:
     """Enter the mount namespace of a process. Raise OSError on failure."""
     fd = os.open(f"/proc/{pid}/ns/mnt", os.O_RDONLY | os.O_CLOEXEC)
     try:
-        _check(_libc.setns(fd, NEW_MOUNTS), f"enter the mounts of process {pid}")
+        _check(_libc.setns(fd, CLONE_NEWNS), f"enter the mounts of process {pid}")
     finally:
         os.close(fd)
 
 
-def own_mounts() -> None:
+def unshare_mounts() -> None:
     """Move this process, and its future children, into a new mount namespace. Raise OSError on failure."""
-    _check(_libc.unshare(NEW_MOUNTS), "a mount namespace of our own")
+    _check(_libc.unshare(CLONE_NEWNS), "a mount namespace of our own")
     _check(_libc.mount(b"none", b"/", None, RECURSIVE | SLAVE, None), "a mount namespace of our own")
 
 
-def trial(folder: str) -> dict[str, Any]:
+def try_volume(folder: str) -> dict[str, Any]:
     """Check whether volumes work on this host by creating one in `folder` and removing it. Return the result of creating it."""
     run, mount_point = f"trial{secrets.token_hex(4)}", os.path.join(folder, "disk")
     try:
-        own_mounts()
+        unshare_mounts()
     except OSError as error:
-        return {"works": False, "why": str(error), "mend": MEND}
+        return {"works": False, "why": str(error), "mend": HINT}
     image = os.path.join(folder, loops.image_name(run, "host"))
-    found = volumes.make({"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True})
+    found = volumes.create_volumes({"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True})
     if found["works"]:
         with contextlib.suppress(OSError):
             volumes.unmount(mount_point)

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ..processes.process import all_pids, namespace
 
-LINKS_MAX = 40  # the same limit as Linux
+MAX_SYMLINKS = 40  # the same limit as Linux
 
 
 class Mount(NamedTuple):
@@ -36,28 +36,28 @@ def mounts_of(pid: int | str) -> list[Mount]:
             before, _, after = line.rstrip("\n").partition(" - ")
             fields, (kind, _, options) = before.split(" "), after.split(" ")[:3]
             read_only = "ro" in [*fields[5].split(","), *options.split(",")]
-            found.append(Mount(fields[2], _plain(fields[3]), _plain(fields[4]), read_only, kind))
+            found.append(Mount(fields[2], _unescape(fields[3]), _unescape(fields[4]), read_only, kind))
     return found
 
 
-def _plain(text: str) -> str:
+def _unescape(text: str) -> str:
     """Decode the octal escapes for spaces, tabs, newlines and backslashes."""
     for code in ("040", "011", "012", "134"):
         text = text.replace(f"\\{code}", chr(int(code, 8)))
     return text
 
 
-def under(path: str, folder: str) -> bool:
+def is_under(path: str, folder: str) -> bool:
     """Return True if `path` is `folder` or lies below it."""
     return path == folder or path.startswith(folder.rstrip("/") + "/")
 
 
 def mount_at(mounts: Sequence[Mount], path: str) -> Mount:
     """Return the mount that holds a path. The path must contain no symbolic links."""
-    return max(enumerate(mounts), key=lambda each: (under(path, each[1].point), len(each[1].point), each[0]))[1]
+    return max(enumerate(mounts), key=lambda each: (is_under(path, each[1].point), len(each[1].point), each[0]))[1]
 
 
-def on_disk(mount: Mount, path: str) -> tuple[str, str]:
+def device_location(mount: Mount, path: str) -> tuple[str, str]:
     """Return (device, path on the device) for a path on this mount."""
     inside = path[len(mount.point) :].strip("/")
     return mount.device, f"{mount.root.rstrip('/')}/{inside}".rstrip("/") or "/"
@@ -67,13 +67,13 @@ def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[
     """Return True if one of the mounts exposes the folder `place`, a part of it, or a parent of it. Skip the mount points in `ignored`."""
     device, path = place
     return any(
-        mount.device == device and (under(path, mount.root) or under(mount.root, path))
+        mount.device == device and (is_under(path, mount.root) or is_under(mount.root, path))
         for mount in mounts
-        if not any(under(mount.point, point) for point in ignored)
+        if not any(is_under(mount.point, point) for point in ignored)
     )
 
 
-def used_outside(place: tuple[str, str], ignored: Collection[str], until: float) -> str:
+def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: float) -> str:
     """Return a process that has a file in the folder `place` open, such as "vim (812)", or "" if none is found.
 
     Skip the mount namespaces in `ignored`, and give up at the deadline `until` (time.monotonic).
@@ -92,13 +92,13 @@ def used_outside(place: tuple[str, str], ignored: Collection[str], until: float)
                 mounts = [
                     each
                     for each in mounts_of("self" if mount_namespace == own else pid)
-                    if each.device == device and under(path, each.root)
+                    if each.device == device and is_under(path, each.root)
                 ]
                 paths_by_namespace[mount_namespace] = [
                     f"{each.point.rstrip('/')}/{path[len(each.root) :].strip('/')}".rstrip("/") for each in mounts
                 ]
             for opened in _open_files(pid) if paths_by_namespace[mount_namespace] else ():
-                if any(under(opened, each) for each in paths_by_namespace[mount_namespace]):
+                if any(is_under(opened, each) for each in paths_by_namespace[mount_namespace]):
                     with open(f"/proc/{pid}/comm", errors="replace") as file:
                         return f"{file.read().strip()} ({pid})"
         except OSError:
@@ -137,7 +137,7 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
             resolved.append(part)
             continue
         links += 1
-        if links > LINKS_MAX:
+        if links > MAX_SYMLINKS:
             return "/" + "/".join(resolved), [part, *pending]
         target = os.readlink(full_path)
         if target.startswith("/"):

@@ -21,20 +21,20 @@ import time
 from typing import Any, NamedTuple
 
 from ..processes.process import namespace
-from .damageable import DamageableFiles, Part
+from .damageable import DamageableFiles, DamageRoot
 from .files import open_folder, walk
-from .mounts import Mount, mount_at, mounts_of, on_disk, overlaps, real_path, under, used_outside
-from .user_files import user_file_in
+from .mounts import Mount, mount_at, mounts_of, device_location, overlaps, real_path, is_under, find_outside_user
+from .user_files import find_user_file
 
-KERNELS = re.compile(
+PSEUDO_FILE_SYSTEMS = re.compile(
     r"proc|sysfs|cgroup2?|devpts|devtmpfs|mqueue|(debug|trace|security|config|hugetlb|selinux|auto|ns)fs|efivarfs|bpf|pstore|binfmt_misc"
     r"|fusectl|rpc_pipefs"
 )
-NETWORK = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|afs|gfs2|ocfs2|beegfs|fuse\.(glusterfs|sshfs|s3fs|rclone)")
-MEMORY = frozenset(("tmpfs", "ramfs"))
-NO_DATA = frozenset(("etc", "run", "tmp", "usr", "var/log", "var/cache", "var/run", "var/tmp", ".dockerenv"))
-LOOK_S = 1.5  # time limit for each folder, because the agent has leases to renew
-SHOWN = 3
+NETWORK_FILE_SYSTEMS = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|afs|gfs2|ocfs2|beegfs|fuse\.(glusterfs|sshfs|s3fs|rclone)")
+MEMORY_FILE_SYSTEMS = frozenset(("tmpfs", "ramfs"))
+NON_DATA_PATHS = frozenset(("etc", "run", "tmp", "usr", "var/log", "var/cache", "var/run", "var/tmp", ".dockerenv"))
+SCAN_TIMEOUT_S = 1.5  # time limit for each folder, because the agent has leases to renew
+MAX_LISTED = 3
 
 
 class NotPermitted(Exception):
@@ -54,7 +54,7 @@ class _Node(NamedTuple):
     others: dict[str, tuple[list[Mount], list[str]]]  # other container -> (its mounts, the mount points that expose the whole host)
 
 
-def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
+def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
     """Open the files of a node that may be damaged. Return them and their other users, which only an explicit path allows.
 
     `down` says that the node will be killed first. Raise NotPermitted or OSError on failure.
@@ -63,11 +63,11 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
     if ownership is None:
         data = str(place.get("data") or "")
         if not pattern.startswith("/"):
-            return DamageableFiles([Part("", open_folder(place))], pattern), []
-        folder, resolved = _resolved(root, pattern)
-        if not data or not under(folder, data):
+            return DamageableFiles([DamageRoot("", open_folder(place))], pattern), []
+        folder, resolved = _resolve_pattern(root, pattern)
+        if not data or not is_under(folder, data):
             raise NotPermitted(f"{pattern} is not in its data folder, {data}, and only files there may be damaged: give one of them")
-        return DamageableFiles([Part(data, open_folder(place))], resolved), []
+        return DamageableFiles([DamageRoot(data, open_folder(place))], resolved), []
     others = {}
     for name, (pid, whole_host) in ownership["others"].items():
         try:
@@ -79,10 +79,10 @@ def damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[D
     except (FileNotFoundError, ProcessLookupError):
         raise OSError(errno.ESRCH, "it has just ended") from None
     node = _Node(root, place["pids"], mounts, ownership["folders"], others)
-    return _named(node, pattern, down) if pattern.startswith("/") else (_own(node, pattern), [])
+    return _open_explicit_files(node, pattern, down) if pattern.startswith("/") else (_open_own_data(node, pattern), [])
 
 
-def _resolved(root: str, pattern: str) -> tuple[str, str]:
+def _resolve_pattern(root: str, pattern: str) -> tuple[str, str]:
     """Return (the folder that an absolute pattern refers to, the pattern with links resolved). A folder stands for all files in it."""
     here, missing = real_path(root, pattern)
     if missing:
@@ -92,9 +92,9 @@ def _resolved(root: str, pattern: str) -> tuple[str, str]:
     return os.path.dirname(here), here
 
 
-def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
+def _open_explicit_files(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
     """Open the files named by an absolute pattern, even if others use them. Stay on their mount, and skip mounts nested in it."""
-    folder, resolved = _resolved(node.root, pattern)
+    folder, resolved = _resolve_pattern(node.root, pattern)
     single_file = resolved if os.path.isfile(node.root + resolved) else ""
     has_wildcard = any(letter in resolved[len(folder) :].strip("/").partition("/")[0] for letter in "*?[")
     if folder == "/" and has_wildcard:
@@ -103,65 +103,65 @@ def _named(node: _Node, pattern: str, down: bool) -> tuple[DamageableFiles, list
         writable_paths = ", ".join(str(folder_info["path"]) for folder_info in node.folders)
         raise OSError(errno.ENOENT, f"it has no {pattern}" + (f"; it may write to {writable_paths}" if writable_paths else ""))
     mount = mount_at(node.mounts, single_file or folder)
-    if KERNELS.fullmatch(mount.kind) or mount.point == "/dev":
+    if PSEUDO_FILE_SYSTEMS.fullmatch(mount.kind) or mount.point == "/dev":
         raise NotPermitted(f"{folder} belongs to the kernel and is on no disk")
     if mount.read_only:
         raise NotPermitted(f"{folder} is read-only there, so it cannot change under the node")
-    if mount.kind in MEMORY and down:
+    if mount.kind in MEMORY_FILE_SYSTEMS and down:
         raise NotPermitted(f"{folder} is in memory and is lost when the node is killed: damage it while the node runs, -p service=alive")
-    place = on_disk(mount, single_file if mount.point == single_file else folder)
+    place = device_location(mount, single_file if mount.point == single_file else folder)
     shared = {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     for folder_info in node.folders:
-        if under(folder, real_path(node.root, folder_info["path"])[0]):
+        if is_under(folder, real_path(node.root, folder_info["path"])[0]):
             shared |= set(folder_info["names"])
-    part = _part(node, mount)
+    part = _open_mount(node, mount)
     if mount.point not in (single_file, folder):
         part = part._replace(start=os.path.relpath(folder, mount.point))
     return DamageableFiles([part], resolved), sorted(shared)
 
 
-def _own(node: _Node, pattern: str) -> DamageableFiles:
+def _open_own_data(node: _Node, pattern: str) -> DamageableFiles:
     """Open the node's own data folders: those that only it uses and that hold what a service writes."""
-    parts: list[Part] = []
+    parts: list[DamageRoot] = []
     reasons: list[str] = []
     for folder_info in node.folders:
         path, missing = real_path(node.root, folder_info["path"])
         mount = mount_at(node.mounts, path)
         if missing or mount.point != path or not os.path.isdir(node.root + path):
             continue  # a mount of a single file, or a folder that was unmounted
-        if why := _why_not(node, folder_info, mount):
+        if why := _refusal_reason(node, folder_info, mount):
             reasons.append(f"{folder_info['path']} is {folder_info['what']}{why}")
         else:
-            parts.append(_part(node, mount))
+            parts.append(_open_mount(node, mount))
     if parts:
         return DamageableFiles(parts, pattern)
-    more = f"; and {len(reasons) - SHOWN} more such folders" if len(reasons) > SHOWN else ""
-    explanation = "; ".join(reasons[:SHOWN]) + more or "it writes into the container only"
-    raise NotPermitted(f"it has no volume of its own for data: {explanation}. {_way_out(node)}")
+    more = f"; and {len(reasons) - MAX_LISTED} more such folders" if len(reasons) > MAX_LISTED else ""
+    explanation = "; ".join(reasons[:MAX_LISTED]) + more or "it writes into the container only"
+    raise NotPermitted(f"it has no volume of its own for data: {explanation}. {_format_hint(node)}")
 
 
-def _why_not(node: _Node, folder_info: dict[str, Any], mount: Mount) -> str:
+def _refusal_reason(node: _Node, folder_info: dict[str, Any], mount: Mount) -> str:
     """Return why a folder may be damaged only with an explicit path, phrased as the end of a sentence, or "" if it needs none."""
     place = (mount.device, mount.root)
     names = set(folder_info["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     if names:
         first = sorted(names)
-        return f", shared with {', '.join(first[:SHOWN])}" + (f" and {len(first) - SHOWN} more" if len(first) > SHOWN else "")
+        return f", shared with {', '.join(first[:MAX_LISTED])}" + (f" and {len(first) - MAX_LISTED} more" if len(first) > MAX_LISTED else "")
     if folder_info["why"]:
         return f", {folder_info['why']}"
-    if NETWORK.fullmatch(mount.kind):
+    if NETWORK_FILE_SYSTEMS.fullmatch(mount.kind):
         return ", on another machine, where others may use it"
-    if mount.kind in MEMORY:
+    if mount.kind in MEMORY_FILE_SYSTEMS:
         return ", in memory, so it is lost when the node is killed"
     if mount.read_only:
         return ", read-only"
     if folder_info.get("host"):
         namespaces = {namespace(int(node.root.split("/")[2]), "mnt"), *(namespace(pid, "mnt") for pid in node.pids)}
-        if process := used_outside(place, namespaces, time.monotonic() + LOOK_S):
+        if process := find_outside_user(place, namespaces, time.monotonic() + SCAN_TIMEOUT_S):
             return f", used by the process {process} outside of the container"
-    part = _part(node, mount)
+    part = _open_mount(node, mount)
     try:
-        name = user_file_in(part.fd, part.excluded, bool(folder_info.get("host")))
+        name = find_user_file(part.fd, part.excluded, bool(folder_info.get("host")))
     finally:
         os.close(part.fd)
     if name:
@@ -169,23 +169,23 @@ def _why_not(node: _Node, folder_info: dict[str, Any], mount: Mount) -> str:
     return ""
 
 
-def _part(node: _Node, mount: Mount) -> Part:
+def _open_mount(node: _Node, mount: Mount) -> DamageRoot:
     """Open a whole mount, excluding the mounts nested in it."""
-    inside = [each.point for each in node.mounts if each.point != mount.point and under(each.point, mount.point)]
+    inside = [each.point for each in node.mounts if each.point != mount.point and is_under(each.point, mount.point)]
     excluded = frozenset(os.path.relpath(point, mount.point) for point in inside)
     if os.path.isfile(node.root + mount.point):
-        return Part(mount.point, os.open(node.root + mount.point, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC))
-    return Part(mount.point, open_folder({"root": node.root, "data": mount.point}), ".", excluded)
+        return DamageRoot(mount.point, os.open(node.root + mount.point, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC))
+    return DamageRoot(mount.point, open_folder({"root": node.root, "data": mount.point}), ".", excluded)
 
 
-def _way_out(node: _Node) -> str:
+def _format_hint(node: _Node) -> str:
     """Return a hint on how to damage the node's files anyway, with an existing path that is ready to paste."""
-    for folder in [*(folder_info["path"] for folder_info in node.folders), _written(node)]:
+    for folder in [*(folder_info["path"] for folder_info in node.folders), _last_written_folder(node)]:
         path, missing = real_path(node.root, folder)
         if path == "/" or missing or not os.path.isdir(node.root + path):
             continue
         mount = mount_at(node.mounts, path)
-        part = _part(node, mount)
+        part = _open_mount(node, mount)
         try:
             first = next((name for name, _ in walk(part.fd, os.path.relpath(path, mount.point), part.excluded)), "")
         finally:
@@ -198,16 +198,16 @@ def _way_out(node: _Node) -> str:
     return "Give it a volume for its data"
 
 
-def _written(node: _Node) -> str:
+def _last_written_folder(node: _Node) -> str:
     """Return the most recently written folder in the container's own layer, or "" if nothing there looks like data."""
-    newest, folder, deadline = 0.0, "", time.monotonic() + LOOK_S
+    newest, folder, deadline = 0.0, "", time.monotonic() + SCAN_TIMEOUT_S
     try:
         created_at = os.lstat(f"{node.root}/.dockerenv").st_ctime  # Docker creates it with the container; the image's files are older
     except OSError:
         return ""
-    part = _part(node, mount_at(node.mounts, "/"))
+    part = _open_mount(node, mount_at(node.mounts, "/"))
     try:
-        for path, status in walk(part.fd, ".", part.excluded | NO_DATA):
+        for path, status in walk(part.fd, ".", part.excluded | NON_DATA_PATHS):
             if status.st_ctime > created_at and status.st_mtime > newest and status.st_size:
                 newest, folder = status.st_mtime, f"/{os.path.dirname(path)}"
             if time.monotonic() > deadline:

@@ -19,14 +19,14 @@ import time
 from typing import Any
 
 from . import loops, volumes
-from .files import Seen, difference, folder, look
+from .files import FileSnapshot, compare_snapshots, opened_folder, snapshot_files
 
 SHUTDOWN = 0x8004587D  # FS_IOC_SHUTDOWN
 FLUSH_LOG, LOSE_LOG = 1, 2
-LET_GO_S = 3.0  # shorter than a lease (8 s), after which the watchdog kills a silent agent; the fault backend retries
+RELEASE_TIMEOUT_S = 3.0  # shorter than a lease (8 s), after which the watchdog kills a silent agent; the fault backend retries
 
 
-def own_device(run: str, place: dict[str, Any], fd: int) -> str:
+def require_own_device(run: str, place: dict[str, Any], fd: int) -> str:
     """Return the loop device that holds a folder. Raise OSError unless this run created it."""
     device = str(place.get("device") or "")
     number = loops.device_of(fd)
@@ -46,10 +46,10 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
     with contextlib.ExitStack() as stack:
         for node, place in places.items():
             try:
-                open_fds[node] = stack.enter_context(folder(place))
-                own_device(run, place, open_fds[node])
-                results[node] = {"before": look(open_fds[node])} if seen else {}
-                results[node]["open_files"] = _open_files(place["pids"], open_fds[node])
+                open_fds[node] = stack.enter_context(opened_folder(place))
+                require_own_device(run, place, open_fds[node])
+                results[node] = {"before": snapshot_files(open_fds[node])} if seen else {}
+                results[node]["open_files"] = _count_open_files(place["pids"], open_fds[node])
             except OSError as error:
                 open_fds.pop(node, None)
                 results[node] = {"in_place": False, "why": f"{node}: {error}"}
@@ -62,12 +62,12 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
                 results[node].update(returned=error.errno, in_place=False, why=f"{node}: the disk was not shut down: {error}")
         for node, fd in open_fds.items():
             if results[node].get("returned") == 0:
-                dead = is_dead(fd)
+                dead = is_shut_down(fd)
                 results[node].update({"in_place": dead} if dead else {"in_place": False, "why": f"{node}: its disk still takes writes"})
     return results
 
 
-def is_dead(fd: int) -> bool:
+def is_shut_down(fd: int) -> bool:
     """Return True if writing in the folder fails with EIO or ESHUTDOWN."""
     try:
         os.close(os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd))
@@ -76,7 +76,7 @@ def is_dead(fd: int) -> bool:
     return False
 
 
-def _open_files(pids: list[int], fd: int) -> int:
+def _count_open_files(pids: list[int], fd: int) -> int:
     """Count the files that these processes have open on the disk that holds `fd`."""
     device, count = os.fstat(fd).st_dev, 0
     for pid in pids:
@@ -87,7 +87,7 @@ def _open_files(pids: list[int], fd: int) -> int:
     return count
 
 
-def revive(run: str, node: str, place: dict[str, Any], before: dict[str, Seen] | None) -> dict[str, Any]:
+def remount_disk(run: str, node: str, place: dict[str, Any], before: dict[str, FileSnapshot] | None) -> dict[str, Any]:
     """Remount a node's disk, which replays its journal. Return {"replayed", "lost"?, "in_place"}, or raise OSError.
 
     The node's processes must be gone. If the cluster mounts the disk itself when the node starts, it is mounted here only briefly.
@@ -99,33 +99,33 @@ def revive(run: str, node: str, place: dict[str, Any], before: dict[str, Seen] |
     try:
         if disk and os.path.ismount(disk):
             volumes.unmount(disk)
-        deadline = time.monotonic() + LET_GO_S
-        while volumes.in_use(device):
+        deadline = time.monotonic() + RELEASE_TIMEOUT_S
+        while volumes.is_in_use(device):
             if time.monotonic() > deadline:
-                raise OSError(errno.EBUSY, f"{node}: {volumes.user_of(device)} still uses the file system on {device}")
+                raise OSError(errno.EBUSY, f"{node}: {volumes.describe_user(device)} still uses the file system on {device}")
             time.sleep(0.005)
         replayed = volumes.has_journal_to_replay(device)
         start = time.monotonic()
         if disk:
             volumes.mount(device, disk)
             took_ms = (time.monotonic() - start) * 1e3
-            lost = _lost(place, before)
+            lost = _count_losses(place, before)
         else:
-            took_ms, lost = _look_inside(device, before)
+            took_ms, lost = _mount_and_compare(device, before)
     finally:
         os.close(device_fd)
     results = {"replayed": replayed, "in_place": True, "mount_ms": round(took_ms, 1)}
     return {**results, **({"lost": lost} if lost is not None else {})}
 
 
-def _lost(place: dict[str, Any], before: dict[str, Seen] | None) -> dict[str, int] | None:
+def _count_losses(place: dict[str, Any], before: dict[str, FileSnapshot] | None) -> dict[str, int] | None:
     if before is None:
         return None
-    with folder({**place, "root": ""}) as fd:
-        return difference(before, look(fd))
+    with opened_folder({**place, "root": ""}) as fd:
+        return compare_snapshots(before, snapshot_files(fd))
 
 
-def _look_inside(device: str, before: dict[str, Seen] | None) -> tuple[float, dict[str, int] | None]:
+def _mount_and_compare(device: str, before: dict[str, FileSnapshot] | None) -> tuple[float, dict[str, int] | None]:
     """Mount a disk briefly, which replays its journal, and return (mount time in ms, what was lost).
 
     If we may not mount it, the cluster's own mount replays the journal later.
@@ -138,6 +138,6 @@ def _look_inside(device: str, before: dict[str, Seen] | None) -> tuple[float, di
             return 0.0, None
         took_ms = (time.monotonic() - start) * 1e3
         try:
-            return took_ms, _lost({"data": os.path.join(mount_point, volumes.DATA)}, before)
+            return took_ms, _count_losses({"data": os.path.join(mount_point, volumes.DATA)}, before)
         finally:
             volumes.unmount(mount_point)

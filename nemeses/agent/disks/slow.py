@@ -15,29 +15,29 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from ..limits.cgroups import Groups, read, tree
-from ..limits.group_values import where_of_group
-from ..processes.process import members
-from ..undo.claims import Claims, Released, released
+from ..limits.cgroups import NodeGroups, read, find_hierarchy
+from ..limits.group_values import group_key
+from ..processes.process import node_processes
+from ..undo.claims import Claims, ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
 from . import loops
-from .files import folder
+from .files import opened_folder
 
-PROBE_S, PROBE_MAX = 0.25, 1 << 20
+PROBE_S, MAX_PROBE_BYTES = 0.25, 1 << 20
 SECTOR = 512
 BURST = 2  # operations that Linux lets through without delay
 
 
-def groups(ledger: Ledger) -> Groups | None:
+def io_groups(ledger: Ledger) -> NodeGroups | None:
     """Return the control groups for throttling disks, or None if this machine has no such controller."""
     for name in ("blkio", "io"):
-        found = tree(name)
+        found = find_hierarchy(name)
         if found is not None and (found.version == 2 or os.path.exists(f"{found.mount}/blkio.throttle.write_bps_device")):
-            return Groups(ledger, name, found)
+            return NodeGroups(ledger, name, found)
     return None
 
 
-def mechanism(made: Groups | None) -> dict[str, Any]:
+def throttle_mechanism(made: NodeGroups | None) -> dict[str, Any]:
     """Return the mechanism that slows disks on this machine, or why there is none."""
     hint = "run as root, on a kernel with CONFIG_BLK_DEV_THROTTLING and its cgroup mounted"
     if made is None:
@@ -58,32 +58,32 @@ def whole_disk(number: str) -> str:
         return file.read().strip()
 
 
-def transferred(counters: str, device: str) -> int:
+def bytes_transferred(counters: str, device: str) -> int:
     """Return the bytes read and written on a device, parsed from a control group's counters (v1 or v2)."""
     lines = [line for line in counters.splitlines() if line.startswith(f"{device} ")]
     return sum(int(number) for line in lines for number in re.findall(r" (?:Read |Write |[rw]bytes=)(\d+)", line))
 
 
-class Throttle:
+class DiskThrottler:
     """One fault's throttle on one node's disk."""
 
-    def __init__(self, made: Groups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
+    def __init__(self, made: NodeGroups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
         self._groups, self.node, self._claims = made, node, claims
         self.place, self.bytes_per_s, self.per_s = place, bytes_per_s, per_s
         self.where = ""  # the claim key: the group and the device
         self._group, self._last_count, self.sectors = "", 0, 0
-        with folder(place, "disk" if place.get("disk") else "data") as fd:
+        with opened_folder(place, "disk" if place.get("disk") else "data") as fd:
             self.device = whole_disk(loops.device_of(fd))
 
     def enter(self) -> None:
         """Find or create the node's own control group. Raise OSError on failure."""
-        found = members(self.place["pids"], self.place["netns"])
+        found = node_processes(self.place["pids"], self.place["netns"])
         if not found:
             raise OSError(errno.ESRCH, "it has no process: down already")
         group = self._group = self._groups.enter(self.node, found)
-        self.where = f"{where_of_group(group, self._groups.hierarchy, self._groups.controller)} {self.device}"
+        self.where = f"{group_key(group, self._groups.hierarchy, self._groups.controller)} {self.device}"
 
-    def apply(self, every: Iterable[Throttle]) -> None:
+    def apply(self, every: Iterable[DiskThrottler]) -> None:
         """Apply the strictest limits among this node's throttles. This is idempotent.
 
         Raise OSError on failure, or if the node's own limits are already that strict.
@@ -96,22 +96,22 @@ class Throttle:
         if all(0 < own <= want for own, want in zip(taken.was, wants) if want):
             raise OSError("its own limits are already that strict: ask for less")
 
-    def reapply(self, place: dict[str, Any], every: Iterable[Throttle]) -> None:
+    def reapply(self, place: dict[str, Any], every: Iterable[DiskThrottler]) -> None:
         """Apply the limits again, after the node has restarted or another fault has ended. Raise OSError on failure."""
         self.place = place
         self.enter()
         self.apply(every)
 
-    def undo(self) -> Released:
+    def undo(self) -> ReleaseSummary:
         """Restore the original limits, unless another harness slows the disk too."""
-        found = released(self.node, self._claims.release("disk", [self.where]))
-        return Released(found.left + self._groups.leave(self.node), found.notes)
+        found = summarize_release(self.node, self._claims.release("disk", [self.where]))
+        return ReleaseSummary(found.left + self._groups.leave(self.node), found.notes)
 
     def update_sector_count(self) -> None:
         """Add the group's I/O on the device since the last call to `sectors`. Other users of the device are not counted."""
         name = "blkio.throttle.io_service_bytes" if self._groups.hierarchy.version == 1 else "io.stat"
         try:
-            now = transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
+            now = bytes_transferred(read(f"{self._group}/{name}"), self.device) // SECTOR
         except OSError:  # a container's group is removed when the container exits
             now = 0
         self.sectors += max(0, now - self._last_count)
@@ -120,7 +120,7 @@ class Throttle:
     def measure(self) -> tuple[float, float]:
         """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
-        size = min(PROBE_MAX, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
+        size = min(MAX_PROBE_BYTES, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
         read_end, write_end = os.pipe()
         child = os.fork()  # the limit applies to the group, so the writer must be a member
         if child == 0:
@@ -142,7 +142,7 @@ class Throttle:
         return float(took), expected / 2
 
     def _time_synced_writes(self, size: int, writes: int) -> float:
-        with folder(self.place, "disk" if self.place.get("disk") else "data") as fd:
+        with opened_folder(self.place, "disk" if self.place.get("disk") else "data") as fd:
             probe = os.open(".", os.O_TMPFILE | os.O_RDWR | os.O_CLOEXEC, 0o600, dir_fd=fd)
             start = time.monotonic()
             for _ in range(writes):

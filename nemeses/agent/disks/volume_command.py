@@ -10,22 +10,22 @@ from __future__ import annotations
 import contextlib
 import json
 
-from .mount_namespace import trial
-from .volumes import drop, make
+from .mount_namespace import try_volume
+from .volumes import remove_volumes, create_volumes
 
 
 def main(arguments: list[str]) -> int:
     """Run a volume subcommand, print its result as one JSON object, and return the exit code."""
     if arguments[:1] == ["make"] and len(arguments) == 2:
-        print(json.dumps(make(json.loads(arguments[1]))))
+        print(json.dumps(create_volumes(json.loads(arguments[1]))))
         return 0
     if arguments[:1] == ["drop"] and len(arguments) == 2 and arguments[1]:
-        done, left = drop(arguments[1])
+        done, left = remove_volumes(arguments[1])
         with contextlib.suppress(BrokenPipeError):
             print(json.dumps({"removed": done, "left": left}))
         return 1 if left else 0
     if arguments[:1] == ["try"] and len(arguments) == 2:
-        print(json.dumps(trial(arguments[1])))
+        print(json.dumps(try_volume(arguments[1])))
         return 0
     print("usage: volume make PLAN | volume drop RUN | volume try FOLDER")
     return 2

@@ -27,13 +27,13 @@ SIZE = 1 << 30  # the image is sparse, so only written blocks take up space
 DATA = "data"  # the node's folder on its volume, beside lost+found
 MKFS = ("-q", "-F", "-m", "0", "-b", "4096", "-N", "32768", "-J", "size=16")  # -m 0: no space is reserved for root
 MNT_DETACH = 2
-BUSY_LIMIT_S = 3.0
-RECOVER = 4  # ext4's incompatible feature "needs journal recovery"
+UNMOUNT_TIMEOUT_S = 3.0
+NEEDS_RECOVERY = 4  # ext4's incompatible feature "needs journal recovery"
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def why_not() -> tuple[str, str]:
+def unavailable_reason() -> tuple[str, str]:
     """Return (why volumes cannot be created on this machine, a hint), or ("", "") if they can."""
     if shutil.which("mkfs.ext4", path=PATH) is None:
         return "the program mkfs.ext4 is not installed", "apt-get install e2fsprogs"
@@ -44,13 +44,13 @@ def why_not() -> tuple[str, str]:
     return "", ""
 
 
-def make(plan: dict[str, Any]) -> dict[str, Any]:
+def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
     """Create volumes for a run's nodes. Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why",
     "mend"}.
     """
     if plan.get("alone"):
         unmount_copies()
-    why, hint = why_not()
+    why, hint = unavailable_reason()
     if why:
         return {"works": False, "why": why, "mend": hint}
     devices: dict[str, str] = {}
@@ -67,7 +67,7 @@ def make(plan: dict[str, Any]) -> dict[str, Any]:
                 os.makedirs(where["mount"], exist_ok=True)
                 mount(devices[node], where["mount"])
     except OSError as error:
-        drop(plan["run"])
+        remove_volumes(plan["run"])
         return {"works": False, "why": f"a file system of its own could not be made: {error}", "mend": "run as root; losetup -a"}
     finally:
         for loop in open_devices:
@@ -93,29 +93,29 @@ def _format(image: str, size: int) -> None:
 def mount(device: str, place: str) -> None:
     """Mount a volume, which replays its journal. Raise OSError on failure."""
     if _libc.mount(device.encode(), os.fsencode(place), FS.encode(), 0, OPTIONS.encode()) != 0:
-        _raise(f"mount {device}")
+        _raise_errno(f"mount {device}")
 
 
-def unmount(place: str, limit_s: float = BUSY_LIMIT_S) -> None:
+def unmount(place: str, limit_s: float = UNMOUNT_TIMEOUT_S) -> None:
     """Unmount a volume, waiting up to `limit_s` for its last user. Raise OSError on failure (EBUSY if it is still in use)."""
     deadline = time.monotonic() + limit_s
     while _libc.umount2(os.fsencode(place), 0) != 0:
         if ctypes.get_errno() != errno.EBUSY or time.monotonic() > deadline:
-            _raise(f"umount {place}")
+            _raise_errno(f"umount {place}")
         time.sleep(0.002)
 
 
-def _raise(operation: str) -> None:
+def _raise_errno(operation: str) -> None:
     code = ctypes.get_errno()
     raise OSError(code, f"{operation}: {os.strerror(code)}")
 
 
-def in_use(device: str) -> bool:
+def is_in_use(device: str) -> bool:
     """Return True if the device's file system is mounted in any namespace."""
     return os.path.isdir(f"/sys/fs/{FS}/{os.path.basename(device)}")
 
 
-def user_of(device: str) -> str:
+def describe_user(device: str) -> str:
     """Describe the first process whose mount namespace has the device mounted."""
     for pid in sorted(int(name) for name in os.listdir("/proc") if name.isdigit()):
         with contextlib.suppress(OSError):
@@ -130,7 +130,7 @@ def user_of(device: str) -> str:
 def unmount_copies() -> None:
     """Unmount all runs' volumes in this namespace. Inherited copies of their mounts would keep a failed disk from being remounted."""
     for device in loops.devices_of(""):
-        for place in mounts_of(device):
+        for place in mount_points(device):
             _libc.umount2(os.fsencode(place), MNT_DETACH)
 
 
@@ -142,10 +142,10 @@ def has_journal_to_replay(device: str) -> bool:
     if len(word) < 4:
         raise OSError(errno.ENXIO, f"{device} holds no file system any more")
     (features,) = struct.unpack("<I", word)
-    return bool(features & RECOVER)
+    return bool(features & NEEDS_RECOVERY)
 
 
-def mounts_of(device: str) -> list[str]:
+def mount_points(device: str) -> list[str]:
     """Return the device's mount points in this namespace, newest first."""
     number = f"{loops.LOOP_MAJOR}:{device[len('/dev/loop') :]}"
     with open("/proc/self/mountinfo") as file:
@@ -153,14 +153,14 @@ def mounts_of(device: str) -> list[str]:
     return [each[4].encode().decode("unicode_escape") for each in reversed(fields) if each[2] == number]
 
 
-def drop(run: str) -> tuple[list[str], list[str]]:
+def remove_volumes(run: str) -> tuple[list[str], list[str]]:
     """Unmount and free a run's volumes, if any. Return descriptions of (what was removed, what could not be)."""
     done, failures = [], []
     for device in list(loops.devices_of(run)):
         try:
-            for place in mounts_of(device):
+            for place in mount_points(device):
                 if _libc.umount2(os.fsencode(place), MNT_DETACH) != 0:
-                    _raise(f"umount {place}")
+                    _raise_errno(f"umount {place}")
             loops.detach(device)
             done.append(f"the volume on {device}")
         except OSError as error:
@@ -174,6 +174,6 @@ def flush(paths: Iterable[str]) -> None:
         fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         try:
             if _libc.syncfs(fd) != 0:
-                _raise(f"sync of {path}")
+                _raise_errno(f"sync of {path}")
         finally:
             os.close(fd)

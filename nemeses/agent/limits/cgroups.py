@@ -14,26 +14,26 @@ import time
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from ..processes.process import OURS, Process, identify, namespace
-from ..undo.changes import UNDO
+from ..processes.process import CGROUP_PREFIX, Process, identify_process, namespace
+from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 
 MOUNTS = "/proc/self/mountinfo"
-PROBE = "splitbrain-look"
+PROBE_NAME = "splitbrain-look"
 ALL = "all"  # version 2 has one hierarchy for all controllers
-ANY = ("cpu", "memory", "pids", "freezer")
-PASSES = 5  # a process may fork while it is being moved, which leaves its child behind
-LOOKS, LOOK_AGAIN_S = 5, 0.02
+CONTROLLERS = ("cpu", "memory", "pids", "freezer")
+MAX_REMOVE_ATTEMPTS = 5  # a process may fork while it is being moved, which leaves its child behind
+MAX_MEMBER_CHECKS, MEMBER_CHECK_INTERVAL_S = 5, 0.02
 
 
-class Tree(NamedTuple):
+class Hierarchy(NamedTuple):
     """A writable cgroup hierarchy: its mount point and version."""
 
     mount: str
     version: int
 
 
-def tree(controller: str) -> Tree | None:
+def find_hierarchy(controller: str) -> Hierarchy | None:
     """Return the writable, fully mounted hierarchy of a controller (or of ALL), or None if there is none."""
     with open(MOUNTS) as file:
         rows = [line.split(" - ") for line in file.read().splitlines()]
@@ -43,13 +43,13 @@ def tree(controller: str) -> Tree | None:
         if root != "/" or "rw" not in options.split(","):
             continue
         if kind == "cgroup" and controller in flags.split(","):
-            return Tree(mount, 1)
-        if kind == "cgroup2" and controller in (ALL, *_words(f"{mount}/cgroup.controllers")):
-            return Tree(mount, 2)
+            return Hierarchy(mount, 1)
+        if kind == "cgroup2" and controller in (ALL, *_read_words(f"{mount}/cgroup.controllers")):
+            return Hierarchy(mount, 2)
     return None
 
 
-def group_of(pid: int, controller: str, found: Tree) -> str:
+def group_of(pid: int, controller: str, found: Hierarchy) -> str:
     """Return the folder of a process's group. Raise OSError if the process is gone or the group is outside this mount."""
     with open(f"/proc/{pid}/cgroup") as file:
         for line in file:
@@ -62,15 +62,15 @@ def group_of(pid: int, controller: str, found: Tree) -> str:
     raise OSError(f"it is in no group of {controller}")
 
 
-def inside(folder: str) -> set[int]:
+def pids_in_group(folder: str) -> set[int]:
     """Return the pids in a group."""
-    return {int(word) for word in _words(f"{folder}/cgroup.procs")}
+    return {int(word) for word in _read_words(f"{folder}/cgroup.procs")}
 
 
-class Groups:
+class NodeGroups:
     """The control groups in which one run sets one kind of limit. `folders` maps each node to its group."""
 
-    def __init__(self, ledger: Ledger, controller: str, found: Tree) -> None:
+    def __init__(self, ledger: Ledger, controller: str, found: Hierarchy) -> None:
         self._ledger, self.controller, self.hierarchy = ledger, controller, found
         self.folders: dict[str, str] = {}
         self._kind = f"group-{controller if found.version == 1 else ALL}"
@@ -78,7 +78,7 @@ class Groups:
     def unavailable_reason(self) -> str:
         """Try to create a group below the agent's own. Return the error, or "" if it works."""
         try:
-            folder = f"{group_of(os.getpid(), self.controller, self.hierarchy)}/{OURS}{os.getpid()}_probe"
+            folder = f"{group_of(os.getpid(), self.controller, self.hierarchy)}/{CGROUP_PREFIX}{os.getpid()}_probe"
             os.mkdir(folder)
             os.rmdir(folder)
         except OSError as error:
@@ -87,7 +87,7 @@ class Groups:
 
     def join(self, node: str) -> None:
         """Move this process, a short-lived probe, into the node's group."""
-        write("/proc/self/comm", PROBE)  # so that other agents do not mistake the probe for a real member
+        write("/proc/self/comm", PROBE_NAME)  # so that other agents do not mistake the probe for a real member
         write(f"{self.folders[node]}/cgroup.procs", str(os.getpid()))
 
     def enter(self, node: str, processes: Iterable[Process]) -> str:
@@ -98,10 +98,10 @@ class Groups:
         if not members or (known and folders == {known}):
             return known
         parent = os.path.commonpath(folders)
-        if not known.startswith(f"{parent}/{OURS}") and parent != self.hierarchy.mount and _alone(parent, members):
+        if not known.startswith(f"{parent}/{CGROUP_PREFIX}") and parent != self.hierarchy.mount and _is_exclusive(parent, members):
             self.folders[node] = parent
             return parent
-        folder = self.folders[node] = known if os.path.basename(known).startswith(OURS) else self._create(node, members[0].pid)
+        folder = self.folders[node] = known if os.path.basename(known).startswith(CGROUP_PREFIX) else self._create(node, members[0].pid)
         self._ledger.group_users.setdefault(folder, set()).add((self.controller, node))
         wants = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.hierarchy.mount) :])
         if reasons := [taken.why for taken in self._ledger.claims.acquire(self._kind, wants).values() if taken.why]:
@@ -110,18 +110,18 @@ class Groups:
 
     def _create(self, node: str, pid: int) -> str:
         original_group = group_of(pid, self.controller, self.hierarchy)
-        if os.path.basename(original_group).startswith(f"{OURS}{self._ledger.run}_"):
+        if os.path.basename(original_group).startswith(f"{CGROUP_PREFIX}{self._ledger.run}_"):
             return original_group  # v2: already created for another kind of limit
         parent = original_group
         while (
             self.hierarchy.version == 2
             and parent != self.hierarchy.mount
-            and self.controller not in _words(f"{parent}/cgroup.subtree_control")
+            and self.controller not in _read_words(f"{parent}/cgroup.subtree_control")
         ):
             parent = os.path.dirname(parent)
         if self.hierarchy.version == 2 and parent == original_group and parent != self.hierarchy.mount:
             parent = os.path.dirname(parent)
-        folder = f"{parent}/{OURS}{self._ledger.run}_{node}"
+        folder = f"{parent}/{CGROUP_PREFIX}{self._ledger.run}_{node}"
         self._ledger.record_change("cgroup", folder, {"home": original_group})
         os.makedirs(folder, exist_ok=True)
         return folder
@@ -138,43 +138,43 @@ class Groups:
         moved = [where for kind, where, want in self._ledger.claims.own_claims(self._kind) if want == wants]
         failures = [f"{node}: {dropped.why}" for dropped in self._ledger.claims.release(self._kind, moved).values() if dropped.why]
         try:
-            remove(folder, self._ledger.changes["cgroup", folder])
+            remove_group(folder, self._ledger.changes["cgroup", folder])
             self._ledger.record_undone("cgroup", folder)
         except OSError as error:
             failures.append(f"the group {folder} was not removed: {error}")
         return failures
 
 
-def _alone(folder: str, members: Iterable[Process]) -> bool:
+def _is_exclusive(folder: str, members: Iterable[Process]) -> bool:
     """Return True if a group and its subgroups hold only these processes, others of their container, and processes about to exit."""
     pids = {process.pid for process in members}
     namespaces = {namespace(pid, "pid") for pid in pids} - {namespace(os.getpid(), "pid"), ""}
-    for _ in range(LOOKS):
-        other_pids = {pid for where, _, _ in os.walk(folder) for pid in inside(where)} - pids
-        if all(namespace(pid, "pid") in namespaces or _is_probe(pid) or identify(pid) is None for pid in other_pids):
+    for _ in range(MAX_MEMBER_CHECKS):
+        other_pids = {pid for where, _, _ in os.walk(folder) for pid in pids_in_group(where)} - pids
+        if all(namespace(pid, "pid") in namespaces or _is_probe(pid) or identify_process(pid) is None for pid in other_pids):
             return True
-        time.sleep(LOOK_AGAIN_S)  # a process that enters a container (`docker exec`) joins its group first, then its namespaces
+        time.sleep(MEMBER_CHECK_INTERVAL_S)  # a process that enters a container (`docker exec`) joins its group first, then its namespaces
     return False
 
 
 def _is_probe(pid: int) -> bool:
     try:
-        return read(f"/proc/{pid}/comm") == PROBE
+        return read(f"/proc/{pid}/comm") == PROBE_NAME
     except (FileNotFoundError, ProcessLookupError):
         return True
 
 
-def remove(folder: str, how: dict[str, str]) -> None:
+def remove_group(folder: str, how: dict[str, str]) -> None:
     """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone."""
     original_group = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
-    for _ in range(PASSES):
+    for _ in range(MAX_REMOVE_ATTEMPTS):
         try:
-            pids = inside(folder)
+            pids = pids_in_group(folder)
         except FileNotFoundError:
             return
         for pid in pids:
             try:
-                move(pid, original_group)
+                move_to_group(pid, original_group)
             except ProcessLookupError:
                 continue
         try:
@@ -187,7 +187,7 @@ def remove(folder: str, how: dict[str, str]) -> None:
     raise last_error
 
 
-def move(pid: int, folder: str) -> None:
+def move_to_group(pid: int, folder: str) -> None:
     """Move a process into a group, or into its nearest ancestor that exists and accepts processes. Raise OSError on failure."""
     while True:
         try:
@@ -199,20 +199,20 @@ def move(pid: int, folder: str) -> None:
             folder = os.path.dirname(folder)
 
 
-def leftovers(run: str) -> Iterator[tuple[str, str]]:
+def remove_leftover_groups(run: str) -> Iterator[tuple[str, str]]:
     """Remove the groups that a dead run created, in all hierarchies. Yield (description, error or "") for each."""
-    for folder in everywhere():
-        if os.path.basename(folder).startswith(f"{OURS}{run}_"):
+    for folder in all_groups():
+        if os.path.basename(folder).startswith(f"{CGROUP_PREFIX}{run}_"):
             try:
-                remove(folder, {"home": ""})
+                remove_group(folder, {"home": ""})
                 yield f"the control group {folder}", ""
             except OSError as error:
                 yield f"the control group {folder}", str(error)
 
 
-def everywhere() -> list[str]:
+def all_groups() -> list[str]:
     """Return the folders of all groups in all writable hierarchies."""
-    mounts = {found.mount for name in (*ANY, "blkio", "io") if (found := tree(name)) is not None}
+    mounts = {found.mount for name in (*CONTROLLERS, "blkio", "io") if (found := find_hierarchy(name)) is not None}
     return [folder for mount in sorted(mounts) for folder, _, _ in os.walk(mount)]
 
 
@@ -231,7 +231,7 @@ def write(path: str, value: str) -> None:
         os.close(fd)
 
 
-def _words(path: str) -> list[str]:
+def _read_words(path: str) -> list[str]:
     try:
         return read(path).split()
     except FileNotFoundError:
@@ -240,4 +240,4 @@ def _words(path: str) -> list[str]:
         return []
 
 
-UNDO["cgroup"] = remove
+UNDO_FUNCTIONS["cgroup"] = remove_group

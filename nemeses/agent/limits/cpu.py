@@ -13,31 +13,31 @@ import os
 import time
 from typing import Any
 
-from ..processes.process import Process, identify
-from ..undo.claims import Released, released
+from ..processes.process import Process, identify_process
+from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
-from .cgroups import Groups, read, tree
-from .cpu_turns import TURN_S, Throttle
-from .group_values import PERIOD_US, share_above, share_of, where_of_group
+from .cgroups import NodeGroups, read, find_hierarchy
+from .duty_cycle import CYCLE_S, SignalThrottle
+from .group_values import PERIOD_US, ancestor_cpu_share, share_of, group_key
 from .limits import Limit
 
 WINDOW_PERIODS = 6
 SLACK = 1.4  # tolerance factor: the partial periods at both ends of the window may each get a full quota
-LEAST_PERCENT = 0.1
-LOOKS = 4  # windows are averaged, because on a busy host the throttling process may wake up late once
+MIN_PERCENT = 0.1
+MAX_WINDOWS = 4  # windows are averaged, because on a busy host the throttling process may wake up late once
 
 
-class Cpu(Limit):
+class CpuLimit(Limit):
     """A limit on CPU time, in percent of one CPU. If faults overlap, the smallest share applies."""
 
     name = "cpu"
 
     def __init__(self, ledger: Ledger) -> None:
-        found = tree("cpu")
+        found = find_hierarchy("cpu")
         self._claims = ledger.claims
-        self._groups = Groups(ledger, "cpu", found) if found is not None else None
+        self._groups = NodeGroups(ledger, "cpu", found) if found is not None else None
         self._claim_keys: dict[str, str] = {}  # node -> the claim key of its group
-        self.throttle = Throttle(ledger)
+        self.throttle = SignalThrottle(ledger)
         self._slowed: dict[str, set[Process]] = {}
         self._throttled: dict[str, int] = {}
         self._interrupted: set[str] = set()
@@ -54,19 +54,19 @@ class Cpu(Limit):
     def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
         """Apply the smallest share, verify it with a busy probe process, and return the evidence."""
         percent = min(float(amount) for amount in amounts)
-        share = max(percent, LEAST_PERCENT) / 100
+        share = max(percent, MIN_PERCENT) / 100
         if self._groups is None:
             self._throttle_by_signals(node, members, share)
-            window = 4 * TURN_S
+            window = 4 * CYCLE_S
         else:
             own_share, period = self._claim_quota(node, members, share)
-            if own_share <= max(float(amounts[-1]), LEAST_PERCENT) / 100:
+            if own_share <= max(float(amounts[-1]), MIN_PERCENT) / 100:
                 why = f"{node} has a limit of its own of {own_share * 100:g} % of a CPU: ask for less"
                 return {"percent": percent, "in_place": False, "why": why}
             window = max(WINDOW_PERIODS * period / 1e6, 0.1)
         allowed = share * SLACK + (0 if self._groups is None else share * 2 * PERIOD_US / 1e6 / window)
         total = measured = 0.0
-        for window_count in range(1, LOOKS + 1):
+        for window_count in range(1, MAX_WINDOWS + 1):
             total += self._measure(node, share, window)
             if (measured := total / window_count) <= allowed:
                 break
@@ -75,7 +75,7 @@ class Cpu(Limit):
 
     def maintain(self, node: str, members: list[Process], amounts: list[Any]) -> None:
         """Extend the limit to processes that have started since."""
-        share = max(min(float(amount) for amount in amounts), LEAST_PERCENT) / 100
+        share = max(min(float(amount) for amount in amounts), MIN_PERCENT) / 100
         if self._groups is None:
             self._throttle_by_signals(node, members, share)
             if not self.throttle.is_running:
@@ -91,10 +91,10 @@ class Cpu(Limit):
         """Claim the quota of the node's group. Return (the share that it had without faults, the period in microseconds)."""
         assert self._groups is not None
         folder = self._groups.enter(node, members)
-        where = where_of_group(folder, self._groups.hierarchy, "cpu")
+        where = group_key(folder, self._groups.hierarchy, "cpu")
         if self._claim_keys.get(node) != where:
             self._claim_keys[node], self._throttled[node] = where, self._times_throttled(folder)
-        ancestor_share = share_above(folder, self._groups.hierarchy)
+        ancestor_share = ancestor_cpu_share(folder, self._groups.hierarchy)
         taken = self._claims.acquire("cpu", {where: min(share, ancestor_share)}).get(where)
         if taken is None or taken.why:
             raise OSError(taken.why if taken is not None else "it has just ended")
@@ -122,7 +122,7 @@ class Cpu(Limit):
             finally:
                 os._exit(0)
         os.close(reply_write)
-        process = identify(child)
+        process = identify_process(child)
         assert process is not None
         try:
             if self._groups is None:
@@ -155,13 +155,13 @@ class Cpu(Limit):
             return {"exercised": False, "throttled": 0}
         return {"exercised": times > 0, "throttled": times}
 
-    def restore(self, node: str) -> Released:
+    def restore(self, node: str) -> ReleaseSummary:
         """Restore the original quota."""
         self._throttled.pop(node, None)
         self._interrupted.discard(node)
         for process in self._slowed.pop(node, set()):
             self.throttle.release(process)
         if self._groups is None:
-            return Released([], [])
-        found = released(node, self._claims.release("cpu", [self._claim_keys.pop(node, "")]))
-        return Released(found.left + self._groups.leave(node), found.notes)
+            return ReleaseSummary([], [])
+        found = summarize_release(node, self._claims.release("cpu", [self._claim_keys.pop(node, "")]))
+        return ReleaseSummary(found.left + self._groups.leave(node), found.notes)

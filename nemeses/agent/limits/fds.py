@@ -11,16 +11,16 @@ import os
 from typing import Any
 
 from ..processes.process import Process
-from ..processes.values import where_of
-from ..undo.claims import Released, released
+from ..processes.values import process_key
+from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
 from .limits import Limit
-from .rlimits import mechanism, soft_and_hard
+from .rlimits import mechanism, read_rlimit
 
-LISTEN = "0A"
+TCP_LISTEN = "0A"
 
 
-class Fds(Limit):
+class DescriptorLimit(Limit):
     """A limit on the number of free descriptors. If faults overlap, the smallest number applies."""
 
     name = "fds"
@@ -41,7 +41,7 @@ class Fds(Limit):
         unlimited = [
             f"process {process.pid} still has its old limit"
             for process in members
-            if process.is_alive() and not _under(process, limits_by_process)
+            if process.is_alive() and not _is_limited(process, limits_by_process)
         ]
         limits = {str(process.pid): limits_by_process[process][1] for process in members if process in limits_by_process}
         report = {"limits": limits, "in_place": not unlimited}
@@ -58,42 +58,42 @@ class Fds(Limit):
         limits_by_process = self._limits.setdefault(node, {})
         wants = {}
         for process in members:
-            if limits_by_process.get(process, (-1, 0))[0] == left and _under(process, limits_by_process):
+            if limits_by_process.get(process, (-1, 0))[0] == left and _is_limited(process, limits_by_process):
                 continue
             try:
-                wants[process] = lowest_free(process.pid, left)
+                wants[process] = limit_leaving_free(process.pid, left)
             except (FileNotFoundError, ProcessLookupError):
                 continue
-        taken = self._claims.acquire("fds", {where_of(process): want for process, want in wants.items()})
-        limits_by_process.update({process: (left, want) for process, want in wants.items() if where_of(process) in taken})
-        self._waiting[node] = max(self._waiting.get(node, 0), *(unaccepted(process.pid) for process in members[:1]), 0)
+        taken = self._claims.acquire("fds", {process_key(process): want for process, want in wants.items()})
+        limits_by_process.update({process: (left, want) for process, want in wants.items() if process_key(process) in taken})
+        self._waiting[node] = max(self._waiting.get(node, 0), *(count_unaccepted(process.pid) for process in members[:1]), 0)
         return [each.why for each in taken.values() if each.why]
 
     def statistics(self, node: str) -> dict[str, Any]:
         """Count the limited processes ("under"), those without a free descriptor ("full"), and unaccepted connections ("waiting")."""
         limits_by_process = self._limits.get(node, {})
         alive = [process for process in limits_by_process if process.is_alive()]
-        under = [process for process in alive if _under(process, limits_by_process)]
-        waiting = max(self._waiting.get(node, 0), *(unaccepted(process.pid) for process in under[:1]), 0)
+        under = [process for process in alive if _is_limited(process, limits_by_process)]
+        waiting = max(self._waiting.get(node, 0), *(count_unaccepted(process.pid) for process in under[:1]), 0)
         ended = len(limits_by_process) - len(alive)
         full = sum(_is_full(process.pid) for process in under)
         return {"exercised": bool(under or ended), "under": len(under), "full": full, "waiting": waiting, "ended": ended}
 
-    def restore(self, node: str) -> Released:
+    def restore(self, node: str) -> ReleaseSummary:
         """Restore the original limits."""
         self._waiting.pop(node, None)
-        return released(node, self._claims.release("fds", map(where_of, self._limits.pop(node, {}))))
+        return summarize_release(node, self._claims.release("fds", map(process_key, self._limits.pop(node, {}))))
 
 
-def _under(process: Process, limits_by_process: dict[Process, tuple[int, int]]) -> bool:
+def _is_limited(process: Process, limits_by_process: dict[Process, tuple[int, int]]) -> bool:
     """Return True if our limit, or a stricter one of another harness, is in force. A process that has exited also counts."""
     try:
-        return process in limits_by_process and soft_and_hard(process.pid, "fds")[0] <= limits_by_process[process][1]
+        return process in limits_by_process and read_rlimit(process.pid, "fds")[0] <= limits_by_process[process][1]
     except OSError:
         return not process.is_alive()
 
 
-def lowest_free(pid: int, left: int) -> int:
+def limit_leaving_free(pid: int, left: int) -> int:
     """Return the limit under which a process can open exactly `left` more descriptors."""
     used = {int(name) for name in os.listdir(f"/proc/{pid}/fd")}
     limit = 0
@@ -105,12 +105,12 @@ def lowest_free(pid: int, left: int) -> int:
 
 def _is_full(pid: int) -> bool:
     try:
-        return lowest_free(pid, 0) >= soft_and_hard(pid, "fds")[0]
+        return limit_leaving_free(pid, 0) >= read_rlimit(pid, "fds")[0]
     except OSError:
         return False
 
 
-def unaccepted(pid: int) -> int:
+def count_unaccepted(pid: int) -> int:
     """Count the connections in the process's network namespace that have not been accepted yet."""
     waiting = 0
     for name in ("tcp", "tcp6"):
@@ -119,5 +119,5 @@ def unaccepted(pid: int) -> int:
                 rows = [line.split() for line in file.readlines()[1:]]
         except OSError:
             continue
-        waiting += sum(int(row[4].partition(":")[2], 16) for row in rows if row[3] == LISTEN)
+        waiting += sum(int(row[4].partition(":")[2], 16) for row in rows if row[3] == TCP_LISTEN)
     return waiting

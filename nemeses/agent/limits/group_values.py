@@ -12,25 +12,25 @@ import math
 import os
 from typing import Any
 
-from ..processes.values import ProcessValue, process_at
-from ..undo.kinds import Kind, register
-from .cgroups import ALL, Tree, group_of, move, read, tree, write
+from ..processes.values import ProcessValue, process_from_key
+from ..undo.kinds import ValueKind, register_kind
+from .cgroups import ALL, Hierarchy, group_of, move_to_group, read, find_hierarchy, write
 
-PERIOD_US, LEAST_US, MOST_US = 20_000, 1_000, 1_000_000  # Linux allows no quota below 1 ms and no period above 1 s
-MEMORY = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: ("memory.max", "memory.swap.max")}
-DISK = {1: ("read_bps", "write_bps", "read_iops", "write_iops"), 2: ("rbps", "wbps", "riops", "wiops")}
+PERIOD_US, MIN_QUOTA_US, MAX_PERIOD_US = 20_000, 1_000, 1_000_000  # Linux allows no quota below 1 ms and no period above 1 s
+MEMORY_FILES = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: ("memory.max", "memory.swap.max")}
+DISK_LIMIT_NAMES = {1: ("read_bps", "write_bps", "read_iops", "write_iops"), 2: ("rbps", "wbps", "riops", "wiops")}
 
 
-def where_of_group(folder: str, found: Tree, controller: str) -> str:
+def group_key(folder: str, found: Hierarchy, controller: str) -> str:
     """Return the claim key of a group."""
     return f"{controller}:{folder[len(found.mount) :] or '/'}#{os.stat(folder).st_ino}"
 
 
-def group_at(where: str) -> tuple[str, int]:
+def resolve_group_key(where: str) -> tuple[str, int]:
     """Return (folder, cgroup version) for a claim key. Raise FileNotFoundError if the group is gone, even if a new one has its name."""
     controller, _, rest = where.partition(":")
     path, _, number = rest.rpartition("#")
-    found = tree(controller)
+    found = find_hierarchy(controller)
     if found is None:
         raise OSError(f"the control groups of {controller} are not visible here")
     folder = os.path.normpath(found.mount + path)
@@ -39,18 +39,18 @@ def group_at(where: str) -> tuple[str, int]:
     return folder, found.version
 
 
-class CpuQuota(Kind):
+class CpuQuota(ValueKind):
     """A group's [quota, period] in microseconds, where -1 means no quota. Each claim requests a share of one CPU."""
 
     name = "cpu"
 
     def read(self, where: str) -> Any:
         """Read the group's files."""
-        return quota_in(*group_at(where))
+        return read_quota(*resolve_group_key(where))
 
     def write(self, where: str, value: Any) -> None:
         """Write the quota and period. Version 1 has two files, which are written in an order that never grants more in between."""
-        folder, version = group_at(where)
+        folder, version = resolve_group_key(where)
         quota, period = value
         if version == 2:
             write(f"{folder}/cpu.max", f"{'max' if quota < 0 else quota} {period}")
@@ -66,11 +66,11 @@ class CpuQuota(Kind):
         share = min(wants)
         if share_of(was) <= share:
             return was
-        period = min(max(PERIOD_US, math.ceil(LEAST_US / share)), MOST_US)
-        return [max(LEAST_US, round(period * share)), period]
+        period = min(max(PERIOD_US, math.ceil(MIN_QUOTA_US / share)), MAX_PERIOD_US)
+        return [max(MIN_QUOTA_US, round(period * share)), period]
 
 
-def quota_in(folder: str, version: int) -> list[int]:
+def read_quota(folder: str, version: int) -> list[int]:
     """Return a group's [quota, period]."""
     if version == 2:
         quota, period = read(f"{folder}/cpu.max").split()
@@ -84,17 +84,17 @@ def share_of(value: Any) -> float:
     return math.inf if quota < 0 else quota / period
 
 
-def share_above(folder: str, found: Tree) -> float:
+def ancestor_cpu_share(folder: str, found: Hierarchy) -> float:
     """Return the smallest share of a CPU that the group's ancestors allow."""
     smallest = math.inf
     while len(folder) > len(found.mount) + 1:
         folder = os.path.dirname(folder)
         with contextlib.suppress(OSError):  # the root group has no quota
-            smallest = min(smallest, share_of(quota_in(folder, found.version)))
+            smallest = min(smallest, share_of(read_quota(folder, found.version)))
     return smallest
 
 
-class MemoryLimit(Kind):
+class MemoryLimit(ValueKind):
     """A group's [version, limit, swap limit], in the text form that Linux uses. Each claim requests a number of bytes.
 
     The swap limit covers memory plus swap in version 1, and swap alone in version 2. It is "" if swap is not accounted.
@@ -104,15 +104,15 @@ class MemoryLimit(Kind):
 
     def read(self, where: str) -> Any:
         """Read the group's files."""
-        folder, version = group_at(where)
-        limit, swap = MEMORY[version]
+        folder, version = resolve_group_key(where)
+        limit, swap = MEMORY_FILES[version]
         return [version, read(f"{folder}/{limit}"), read(f"{folder}/{swap}") if os.path.exists(f"{folder}/{swap}") else ""]
 
     def write(self, where: str, value: Any) -> None:
         """Write the limits in an order that Linux accepts: in version 1, the limit may never exceed the one that includes swap."""
-        folder, version = group_at(where)
-        files = [(file, text) for file, text in zip(MEMORY[version], value[1:]) if text]
-        if version == 1 and len(files) == 2 and bytes_of(value[1]) > bytes_of(read(f"{folder}/{files[1][0]}")):
+        folder, version = resolve_group_key(where)
+        files = [(file, text) for file, text in zip(MEMORY_FILES[version], value[1:]) if text]
+        if version == 1 and len(files) == 2 and parse_memory_limit(value[1]) > parse_memory_limit(read(f"{folder}/{files[1][0]}")):
             files.reverse()
         for file, text in files:
             write(f"{folder}/{file}", text)
@@ -121,17 +121,17 @@ class MemoryLimit(Kind):
         """Return the smallest limit, with no swap beyond it, or the original if that is stricter."""
         version, limit, swap = was
         smallest = min(wants)
-        if bytes_of(limit) <= smallest:
+        if parse_memory_limit(limit) <= smallest:
             return was
         return [version, str(smallest), swap and (str(smallest) if version == 1 else "0")]
 
 
-def bytes_of(text: str) -> float:
+def parse_memory_limit(text: str) -> float:
     """Parse a cgroup memory limit; "no limit" becomes infinity."""
     return math.inf if text in ("max", "", "-1") else int(text)
 
 
-class DiskThrottle(Kind):
+class DiskThrottle(ValueKind):
     """A group's [bytes read, bytes written, reads, writes] per second on one device; 0 means no limit. The key ends with the device."""
 
     name = "disk"
@@ -139,20 +139,20 @@ class DiskThrottle(Kind):
     def read(self, where: str) -> Any:
         """Read the group's files for the device."""
         group, _, device = where.rpartition(" ")
-        folder, version = group_at(group)
+        folder, version = resolve_group_key(group)
         if version == 2:
-            words = dict(word.split("=") for word in _entry(f"{folder}/io.max", device).split())
-            return [0 if words.get(key, "max") == "max" else int(words[key]) for key in DISK[2]]
-        return [int(_entry(f"{folder}/blkio.throttle.{key}_device", device) or 0) for key in DISK[1]]
+            words = dict(word.split("=") for word in _read_device_line(f"{folder}/io.max", device).split())
+            return [0 if words.get(key, "max") == "max" else int(words[key]) for key in DISK_LIMIT_NAMES[2]]
+        return [int(_read_device_line(f"{folder}/blkio.throttle.{key}_device", device) or 0) for key in DISK_LIMIT_NAMES[1]]
 
     def write(self, where: str, value: Any) -> None:
         """Write the limits. In version 1, only the files whose value changes are written."""
         group, _, device = where.rpartition(" ")
-        folder, version = group_at(group)
+        folder, version = resolve_group_key(group)
         if version == 2:
-            write(f"{folder}/io.max", " ".join([device, *(f"{key}={number or 'max'}" for key, number in zip(DISK[2], value))]))
+            write(f"{folder}/io.max", " ".join([device, *(f"{key}={number or 'max'}" for key, number in zip(DISK_LIMIT_NAMES[2], value))]))
             return
-        for key, number, now in zip(DISK[1], value, self.read(where)):
+        for key, number, now in zip(DISK_LIMIT_NAMES[1], value, self.read(where)):
             if number != now:
                 write(f"{folder}/blkio.throttle.{key}_device", f"{device} {number}")
 
@@ -161,7 +161,7 @@ class DiskThrottle(Kind):
         return [min((number for number in each if number), default=0) for each in zip(was, *wants)]
 
 
-def _entry(path: str, device: str) -> str:
+def _read_device_line(path: str, device: str) -> str:
     for line in read(path).splitlines():
         number, _, rest = line.strip().partition(" ")
         if number == device:
@@ -179,24 +179,24 @@ class GroupOfProcess(ProcessValue):
 
     def read(self, where: str) -> Any:
         """Return the process's group."""
-        pid, found = process_at(where).pid, self._tree()
+        pid, found = process_from_key(where).pid, self._tree()
         return group_of(pid, self._controller, found)[len(found.mount) :] or "/"
 
     def write(self, where: str, value: Any) -> None:
         """Move the process into the group, or into its nearest usable ancestor."""
-        pid, found = process_at(where).pid, self._tree()
-        move(pid, os.path.normpath(found.mount + value))
+        pid, found = process_from_key(where).pid, self._tree()
+        move_to_group(pid, os.path.normpath(found.mount + value))
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return the first of the requested groups in sort order, so that all claimants agree."""
         return min(wants)
 
-    def _tree(self) -> Tree:
-        found = tree(self._controller)
+    def _tree(self) -> Hierarchy:
+        found = find_hierarchy(self._controller)
         if found is None:
             raise OSError(f"the control groups of {self._controller} are not visible here")
         return found
 
 
 for kind in (CpuQuota(), MemoryLimit(), DiskThrottle(), *map(GroupOfProcess, ("cpu", "memory", "blkio", ALL))):
-    register(kind)
+    register_kind(kind)

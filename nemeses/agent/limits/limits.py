@@ -10,12 +10,12 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ..processes.process import Process, members
-from ..undo.claims import Released
+from ..processes.process import Process, node_processes
+from ..undo.claims import ReleaseSummary
 from ..undo.kinds import KINDS
 from ..undo.ledger import Ledger
 
-DIES_S = 2.0  # kept short, because the agent does nothing else while it waits
+EXIT_TIMEOUT_S = 2.0  # kept short, because the agent does nothing else while it waits
 
 
 class Limit:
@@ -42,7 +42,7 @@ class Limit:
         """Return {"exercised", ...}: whether the node has hit the limit, with measurements."""
         raise NotImplementedError
 
-    def restore(self, node: str) -> Released:
+    def restore(self, node: str) -> ReleaseSummary:
         """Restore the original values, unless another harness limits the node too, and forget the node. This is idempotent."""
         raise NotImplementedError
 
@@ -97,7 +97,7 @@ class Limits:
 
     def _members(self, node: str) -> list[Process]:
         place = self._places[node]
-        return members(place["pids"], place["netns"])
+        return node_processes(place["pids"], place["netns"])
 
     def _amounts(self, name: str, node: str) -> list[Any]:
         return [requests[name, node] for requests in self._faults.values() if (name, node) in requests]
@@ -129,15 +129,15 @@ class Limits:
         evidence = {"exercised": exercised, "in_place": not failures, "nodes": results, "lasted_s": round(duration, 3)}
         return {**evidence, **({"why": "; ".join(failures)} if failures else {})}
 
-    def _restore(self, name: str, node: str) -> Released:
+    def _restore(self, name: str, node: str) -> ReleaseSummary:
         try:
             return self.kinds[name].restore(node)
         except OSError as error:
-            return Released([f"{node}: {error}"], [])
+            return ReleaseSummary([f"{node}: {error}"], [])
 
     def _wait_for_killed(self, node: str) -> None:
         """Wait for processes that Linux is killing because of a limit, so that a restart does not find them still running."""
-        deadline = time.monotonic() + DIES_S
+        deadline = time.monotonic() + EXIT_TIMEOUT_S
         while any(process.is_dying() for process in self._members(node)) and time.monotonic() < deadline:
             time.sleep(0.005)
 

@@ -12,30 +12,30 @@ import os
 from typing import Any
 
 from ..processes.process import Process
-from ..processes.values import where_of
-from ..undo.claims import Released, released
+from ..processes.values import process_key
+from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.kinds import KINDS
 from ..undo.ledger import Ledger
-from .cgroups import Groups, read, tree
-from .group_values import bytes_of, where_of_group
+from .cgroups import NodeGroups, read, find_hierarchy
+from .group_values import parse_memory_limit, group_key
 from .limits import Limit
 from .rlimits import mechanism as prlimit_mechanism
-from .rlimits import soft_and_hard
+from .rlimits import read_rlimit
 
-PAGE = os.sysconf("SC_PAGE_SIZE")
-NEAR = 1 << 20
-USAGE = {1: "memory.usage_in_bytes", 2: "memory.current"}
+PAGE_SIZE = os.sysconf("SC_PAGE_SIZE")
+NEAR_LIMIT_BYTES = 1 << 20
+USAGE_FILE = {1: "memory.usage_in_bytes", 2: "memory.current"}
 
 
-class Memory(Limit):
+class MemoryHeadroom(Limit):
     """A limit on memory, in bytes above the usage at the start. If faults overlap, the smallest headroom applies."""
 
     name = "memory"
 
     def __init__(self, ledger: Ledger) -> None:
-        found = tree("memory")
+        found = find_hierarchy("memory")
         self._claims = ledger.claims
-        self._groups = Groups(ledger, "memory", found) if found is not None else None
+        self._groups = NodeGroups(ledger, "memory", found) if found is not None else None
         self._limit: dict[str, tuple[str, int, int]] = {}  # node -> (claim key of its group, headroom in bytes, resulting limit)
         self._initial_counts: dict[str, tuple[int, int]] = {}
         self._bounded: dict[str, dict[Process, int]] = {}
@@ -55,16 +55,16 @@ class Memory(Limit):
         if self._groups is None:
             return self._limit_address_space(node, members, headroom)
         folder = self._groups.enter(node, members)
-        where = where_of_group(folder, self._groups.hierarchy, "memory")
+        where = group_key(folder, self._groups.hierarchy, "memory")
         known = self._limit.get(node, ("", 0, 0))
         if known[:2] != (where, headroom):
-            used = int(read(f"{folder}/{USAGE[self._groups.hierarchy.version]}"))
-            known = self._limit[node] = (where, headroom, (used + headroom) // PAGE * PAGE)
+            used = int(read(f"{folder}/{USAGE_FILE[self._groups.hierarchy.version]}"))
+            known = self._limit[node] = (where, headroom, (used + headroom) // PAGE_SIZE * PAGE_SIZE)
         self._initial_counts.setdefault(node, self._counts(folder))
         taken = self._claims.acquire("memory", {where: known[2]}).get(where)
         if taken is None:
             raise OSError("it has just ended")
-        original_limit, actual_limit = bytes_of(taken.was[1]) if taken.was else 0, bytes_of(KINDS["memory"].read(where)[1])
+        original_limit, actual_limit = parse_memory_limit(taken.was[1]) if taken.was else 0, parse_memory_limit(KINDS["memory"].read(where)[1])
         why = taken.why or ("" if actual_limit <= known[2] else f"the limit reads back as {actual_limit:.0f}")
         if not why and original_limit <= known[2]:
             why = f"its own limit of {original_limit / 1e6:.0f} MB is already that strict: ask for less"
@@ -76,9 +76,9 @@ class Memory(Limit):
         for process in members:
             if process not in bounded or not _is_bounded(process, bounded):
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{process.pid}/statm") as file:
-                    wants[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE + headroom
-        taken = self._claims.acquire("address-space", {where_of(process): want for process, want in wants.items()})
-        bounded.update({process: want for process, want in wants.items() if where_of(process) in taken})
+                    wants[process] = bounded.get(process) or int(file.read().split()[0]) * PAGE_SIZE + headroom
+        taken = self._claims.acquire("address-space", {process_key(process): want for process, want in wants.items()})
+        bounded.update({process: want for process, want in wants.items() if process_key(process) in taken})
         reasons = [each.why for each in taken.values() if each.why]
         unbounded = [process.pid for process in members if process.is_alive() and not _is_bounded(process, bounded)]
         report = {"more_bytes": headroom, "in_place": not unbounded}
@@ -106,7 +106,7 @@ class Memory(Limit):
     def statistics(self, node: str) -> dict[str, Any]:
         """Report how often the limit was hit or, without a group, whether a process came near its limit or exited."""
         if self._groups is None:
-            near = [process for process in self._bounded.get(node, ()) if _near(process)]
+            near = [process for process in self._bounded.get(node, ()) if _is_near_limit(process)]
             return {"exercised": bool(near), "near_the_bound": len(near)}
         before, killed_before = self._initial_counts.get(node, (0, 0))
         hits, killed = self._counts(self._groups.folders.get(node, ""))
@@ -116,30 +116,30 @@ class Memory(Limit):
             "killed": max(0, killed - killed_before),
         }
 
-    def restore(self, node: str) -> Released:
+    def restore(self, node: str) -> ReleaseSummary:
         """Restore the original limits."""
         self._initial_counts.pop(node, None)
-        ended = self._claims.release("address-space", map(where_of, self._bounded.pop(node, {})))
+        ended = self._claims.release("address-space", map(process_key, self._bounded.pop(node, {})))
         if self._groups is None:
-            return released(node, ended)
+            return summarize_release(node, ended)
         where, _, _ = self._limit.pop(node, ("", 0, 0))
-        found = released(node, self._claims.release("memory", [where]))
-        return Released(found.left + self._groups.leave(node), found.notes)
+        found = summarize_release(node, self._claims.release("memory", [where]))
+        return ReleaseSummary(found.left + self._groups.leave(node), found.notes)
 
 
 def _is_bounded(process: Process, bounded: dict[Process, int]) -> bool:
     try:
-        return process in bounded and 0 <= soft_and_hard(process.pid, "address-space")[0] <= bounded[process]
+        return process in bounded and 0 <= read_rlimit(process.pid, "address-space")[0] <= bounded[process]
     except OSError:
         return not process.is_alive()
 
 
-def _near(process: Process) -> bool:
+def _is_near_limit(process: Process) -> bool:
     if not process.is_alive():
         return True
     try:
         with open(f"/proc/{process.pid}/status") as file:
             peak = next(int(line.split()[1]) * 1024 for line in file if line.startswith("VmPeak"))
-        return peak + NEAR >= soft_and_hard(process.pid, "address-space")[0]
+        return peak + NEAR_LIMIT_BYTES >= read_rlimit(process.pid, "address-space")[0]
     except (OSError, StopIteration):
         return True

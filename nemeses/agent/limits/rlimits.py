@@ -11,13 +11,13 @@ import os
 import resource
 from typing import Any
 
-from ..processes.own_child import child
-from ..processes.process import identify
-from ..processes.values import ProcessValue, process_at
-from ..undo.kinds import register
+from ..processes.trial_child import sleeping_child
+from ..processes.process import identify_process
+from ..processes.values import ProcessValue, process_from_key
+from ..undo.kinds import register_kind
 
-NAME = "prlimit"
-NAMES = {"fds": resource.RLIMIT_NOFILE, "address-space": resource.RLIMIT_AS}
+MECHANISM_NAME = "prlimit"
+RESOURCES = {"fds": resource.RLIMIT_NOFILE, "address-space": resource.RLIMIT_AS}
 
 
 class SoftLimit(ProcessValue):
@@ -28,24 +28,24 @@ class SoftLimit(ProcessValue):
 
     def read(self, where: str) -> Any:
         """Return the current soft limit."""
-        return soft_and_hard(process_at(where).pid, self.name)[0]
+        return read_rlimit(process_from_key(where).pid, self.name)[0]
 
     def write(self, where: str, value: Any) -> None:
         """Set the soft limit."""
-        change(process_at(where).pid, self.name, value)
+        set_soft_limit(process_from_key(where).pid, self.name, value)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return the lowest of the original and the requested limits; -1 means no limit."""
         return min(limit for limit in (was, *wants) if limit != resource.RLIM_INFINITY)
 
 
-for each in NAMES:
-    register(SoftLimit(each))
+for each in RESOURCES:
+    register_kind(SoftLimit(each))
 
 
-def change(pid: int, name: str, soft: int) -> None:
+def set_soft_limit(pid: int, name: str, soft: int) -> None:
     """Set a soft limit, as the process's own user if necessary. It is capped at the hard limit, which the process may have lowered."""
-    hard = soft_and_hard(pid, name)[1]
+    hard = read_rlimit(pid, name)[1]
     if hard != resource.RLIM_INFINITY:
         soft = hard if soft == resource.RLIM_INFINITY else min(soft, hard)
     try:
@@ -65,41 +65,41 @@ def change(pid: int, name: str, soft: int) -> None:
         finally:
             os._exit(code)
     if os.waitpid(helper_pid, 0)[1] != 0:
-        if identify(pid) is None:
+        if identify_process(pid) is None:
             raise ProcessLookupError(3, f"process {pid} has ended")  # there is nothing left to limit or to restore
         raise PermissionError(1, f"limits of process {pid} (user {status.st_uid}) may not be changed")
 
 
 def _set(pid: int, name: str, soft: int, hard: int) -> None:
     try:
-        resource.prlimit(pid, NAMES[name], (soft, hard))
+        resource.prlimit(pid, RESOURCES[name], (soft, hard))
     except ValueError as error:  # Python reports EINVAL as ValueError
         raise OSError(f"the limit of {soft} is refused for process {pid}: {error}") from None
 
 
-LINES = {"fds": "Max open files", "address-space": "Max address space"}
+PROC_LABELS = {"fds": "Max open files", "address-space": "Max address space"}
 
 
-def soft_and_hard(pid: int, name: str) -> tuple[int, int]:
+def read_rlimit(pid: int, name: str) -> tuple[int, int]:
     """Return a process's (soft, hard) limit, read from /proc."""
     with open(f"/proc/{pid}/limits") as file:
-        line = next((line for line in file if line.startswith(LINES[name])), "")
+        line = next((line for line in file if line.startswith(PROC_LABELS[name])), "")
     if not line:  # /proc shows no limits for an exiting process
         raise ProcessLookupError(3, f"process {pid} has ended")
-    soft, hard = (resource.RLIM_INFINITY if word == "unlimited" else int(word) for word in line[len(LINES[name]) :].split()[:2])
+    soft, hard = (resource.RLIM_INFINITY if word == "unlimited" else int(word) for word in line[len(PROC_LABELS[name]) :].split()[:2])
     return soft, hard
 
 
 def mechanism() -> dict[str, Any]:
     """Check that prlimit works by lowering, reading and restoring a limit of a child process. Return the result."""
     try:
-        with child() as pid:
-            before = soft_and_hard(pid, "fds")
-            change(pid, "fds", 3)
-            read_back = soft_and_hard(pid, "fds")[0]
-            change(pid, "fds", before[0])
-            if read_back != 3 or soft_and_hard(pid, "fds") != before:
-                return {"name": NAME, "works": False, "why": f"a limit of 3 descriptors reads back as {read_back}", "mend": ""}
+        with sleeping_child() as pid:
+            before = read_rlimit(pid, "fds")
+            set_soft_limit(pid, "fds", 3)
+            read_back = read_rlimit(pid, "fds")[0]
+            set_soft_limit(pid, "fds", before[0])
+            if read_back != 3 or read_rlimit(pid, "fds") != before:
+                return {"name": MECHANISM_NAME, "works": False, "why": f"a limit of 3 descriptors reads back as {read_back}", "mend": ""}
     except OSError as error:
-        return {"name": NAME, "works": False, "why": f"limits of a process cannot be changed: {error}", "mend": "run it as root"}
-    return {"name": NAME, "works": True}
+        return {"name": MECHANISM_NAME, "works": False, "why": f"limits of a process cannot be changed: {error}", "mend": "run it as root"}
+    return {"name": MECHANISM_NAME, "works": True}

@@ -14,20 +14,20 @@ import random
 import time
 from typing import Any
 
-from ..processes.own_child import child
+from ..processes.trial_child import sleeping_child
 from ..processes.process import Process
-from ..processes.values import ProcessValue, process_at, where_of
-from ..undo.claims import Released, released
-from ..undo.kinds import Entry, register
+from ..processes.values import ProcessValue, process_from_key, process_key
+from ..undo.claims import ReleaseSummary, summarize_release
+from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
 from .limits import Limit
 
-NICE = 19
-EVERY_S = 0.2
+MAX_NICE = 19
+DEFAULT_INTERVAL_S = 0.2
 POLICIES = {"other": os.SCHED_OTHER, "batch": os.SCHED_BATCH, "idle": os.SCHED_IDLE}
-WORSE = [os.SCHED_OTHER, os.SCHED_BATCH, os.SCHED_IDLE]
+POLICIES_BEST_FIRST = [os.SCHED_OTHER, os.SCHED_BATCH, os.SCHED_IDLE]
 Priority = tuple[int, int, int]  # policy, real-time priority, nice
-GONE: Priority = (-1, 0, 0)
+NO_THREAD: Priority = (-1, 0, 0)
 
 
 class Scheduling(Limit):
@@ -42,17 +42,17 @@ class Scheduling(Limit):
     def mechanism(self) -> dict[str, Any]:
         """Check that priorities can be changed by lowering, reading and restoring that of a child process. Return the result."""
         name = "sched_setscheduler and nice"
-        with child() as pid:
-            before = priority(pid)
+        with sleeping_child() as pid:
+            before = get_priority(pid)
             try:
-                apply(pid, (os.SCHED_IDLE, 0, NICE))
-                lowered = priority(pid)
-                apply(pid, before)
+                set_priority(pid, (os.SCHED_IDLE, 0, MAX_NICE))
+                lowered = get_priority(pid)
+                set_priority(pid, before)
             except OSError as error:
                 hint = "as root, or with CAP_SYS_NICE"
                 return {"name": name, "works": False, "why": f"a priority that was lowered cannot be raised again: {error}", "mend": hint}
-            if lowered[0] != os.SCHED_IDLE or priority(pid) != before:
-                return {"name": name, "works": False, "why": f"a priority reads back as {lowered}, then {priority(pid)}", "mend": ""}
+            if lowered[0] != os.SCHED_IDLE or get_priority(pid) != before:
+                return {"name": name, "works": False, "why": f"a priority reads back as {lowered}, then {get_priority(pid)}", "mend": ""}
         return {"name": name, "works": True}
 
     def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
@@ -69,7 +69,7 @@ class Scheduling(Limit):
             )
         noise.due = time.monotonic() + noise.every_s
         self._assign_priorities(noise, members)
-        mismatched = [tid for tid, wanted in noise.assigned.items() if not noise.shared and priority_or(tid, wanted) != wanted]
+        mismatched = [tid for tid, wanted in noise.assigned.items() if not noise.shared and get_priority_or(tid, wanted) != wanted]
         report = {"threads": len(noise.assigned), "in_place": bool(noise.assigned) and not mismatched}
         return report if report["in_place"] else {**report, "why": f"{node}: threads {mismatched[:3]} did not take their priority"}
 
@@ -77,23 +77,23 @@ class Scheduling(Limit):
         noise.sample_count += 1
         noise.assigned = {}
         self._claim_new_processes(noise, members)
-        noise.shared = noise.shared or any(self._claims.other_claimants("priority", where_of(process)) for process in members)
+        noise.shared = noise.shared or any(self._claims.other_claimants("priority", process_key(process)) for process in members)
         for process in members:
             if process not in noise.originals:
                 continue  # the process has just exited
             own = noise.originals[process]
-            for tid in threads(process.pid):
+            for tid in list_threads(process.pid):
                 policy = POLICIES["idle"] if noise.rng.random() < noise.idle else noise.rng.choice([POLICIES["other"], POLICIES["batch"]])
-                wanted = no_better((policy, 0, noise.rng.randint(0, NICE)), of_thread(tid, own))
+                wanted = cap_priority((policy, 0, noise.rng.randint(0, MAX_NICE)), original_priority(tid, own))
                 try:
-                    apply(tid, wanted)
+                    set_priority(tid, wanted)
                     noise.assigned[tid] = wanted
                 except ProcessLookupError:
                     continue
 
     def _claim_new_processes(self, noise: _Noise, members: list[Process]) -> None:
         """Claim the original priorities of new processes."""
-        new_processes = {where_of(process): process for process in members if process not in noise.originals}
+        new_processes = {process_key(process): process for process in members if process not in noise.originals}
         if not new_processes:
             return
         taken = self._claims.acquire("priority", dict.fromkeys(new_processes, 1))
@@ -120,22 +120,22 @@ class Scheduling(Limit):
         noise = self._nodes.get(node)
         if noise is None:
             return {"exercised": False}
-        now = {tid: priority_or(tid, GONE) for tid in noise.assigned}
-        unchanged = sum(now[tid] != GONE if noise.shared else now[tid] == wanted for tid, wanted in noise.assigned.items())
+        now = {tid: get_priority_or(tid, NO_THREAD) for tid in noise.assigned}
+        unchanged = sum(now[tid] != NO_THREAD if noise.shared else now[tid] == wanted for tid, wanted in noise.assigned.items())
         waited = sum(max(0, waited_ns(process.pid) - before) for process, before in noise.initial_wait_ns.items() if process.is_alive())
         return {"exercised": unchanged > 0, "draws": noise.sample_count, "threads": unchanged, "waited_ms": round(waited / 1e6, 1)}
 
-    def restore(self, node: str) -> Released:
+    def restore(self, node: str) -> ReleaseSummary:
         """Restore each thread's own priority."""
         noise = self._nodes.pop(node, None)
-        return released(node, self._claims.release("priority", map(where_of, noise.originals if noise is not None else ())))
+        return summarize_release(node, self._claims.release("priority", map(process_key, noise.originals if noise is not None else ())))
 
 
 class _Noise:
     """The state of one node's noise: original priorities (`originals`), current ones (`assigned`), and wait times at the start."""
 
     def __init__(self, how: dict[str, Any], rng: random.Random) -> None:
-        self.rng, self.every_s, self.idle = rng, float(how.get("every_s", EVERY_S)), float(how.get("idle", 0.3))
+        self.rng, self.every_s, self.idle = rng, float(how.get("every_s", DEFAULT_INTERVAL_S)), float(how.get("idle", 0.3))
         self.members: list[Process] = []
         self.originals: dict[Process, dict[str, Any]] = {}
         self.assigned: dict[int, Priority] = {}
@@ -149,7 +149,7 @@ def now_ticks() -> int:
     return int(time.clock_gettime(time.CLOCK_BOOTTIME) * os.sysconf("SC_CLK_TCK"))
 
 
-def threads(pid: int) -> list[int]:
+def list_threads(pid: int) -> list[int]:
     """Return a process's thread ids, or [] if it is gone."""
     try:
         return sorted(int(name) for name in os.listdir(f"/proc/{pid}/task"))
@@ -157,20 +157,20 @@ def threads(pid: int) -> list[int]:
         return []
 
 
-def priority(tid: int) -> Priority:
+def get_priority(tid: int) -> Priority:
     """Return a thread's (policy, real-time priority, nice value)."""
     return os.sched_getscheduler(tid) & ~os.SCHED_RESET_ON_FORK, os.sched_getparam(tid).sched_priority, os.getpriority(os.PRIO_PROCESS, tid)
 
 
-def priority_or(tid: int, otherwise: Priority) -> Priority:
+def get_priority_or(tid: int, otherwise: Priority) -> Priority:
     """Return a thread's priority, or `otherwise` if the thread is gone."""
     try:
-        return priority(tid)
+        return get_priority(tid)
     except ProcessLookupError:
         return otherwise
 
 
-def apply(tid: int, wanted: Priority) -> None:
+def set_priority(tid: int, wanted: Priority) -> None:
     """Set a thread's priority."""
     policy, real_time, nice = wanted
     os.sched_setscheduler(tid, policy, os.sched_param(real_time))
@@ -180,7 +180,7 @@ def apply(tid: int, wanted: Priority) -> None:
 def waited_ns(pid: int) -> int:
     """Return how long a process's threads have been runnable but not running, or 0 if Linux does not report it."""
     total = 0
-    for tid in threads(pid):
+    for tid in list_threads(pid):
         try:
             with open(f"/proc/{pid}/task/{tid}/schedstat") as file:
                 total += int(file.read().split()[1])
@@ -189,15 +189,15 @@ def waited_ns(pid: int) -> int:
     return total
 
 
-def of_thread(tid: int, own: dict[str, Any]) -> Priority:
+def original_priority(tid: int, own: dict[str, Any]) -> Priority:
     """Return a thread's original priority, or that of its process if the thread started later."""
     policy, real_time, nice = own["threads"].get(str(tid), own["leader"])
     return policy, real_time, nice
 
 
-def no_better(drawn: Priority, own: Priority) -> Priority:
+def cap_priority(drawn: Priority, own: Priority) -> Priority:
     """Return the sampled priority, lowered where it would be higher than the thread's original one."""
-    return max(drawn[0], own[0], key=WORSE.index) if own[0] in WORSE else drawn[0], 0, max(drawn[2], own[2])
+    return max(drawn[0], own[0], key=POLICIES_BEST_FIRST.index) if own[0] in POLICIES_BEST_FIRST else drawn[0], 0, max(drawn[2], own[2])
 
 
 class ThreadPriorities(ProcessValue):
@@ -211,16 +211,16 @@ class ThreadPriorities(ProcessValue):
 
     def read(self, where: str) -> Any:
         """Return the current priorities."""
-        pid = process_at(where).pid
-        leader = list(priority(pid))
-        own = {str(tid): list(priority_or(tid, (leader[0], leader[1], leader[2]))) for tid in threads(pid)}
+        pid = process_from_key(where).pid
+        leader = list(get_priority(pid))
+        own = {str(tid): list(get_priority_or(tid, (leader[0], leader[1], leader[2]))) for tid in list_threads(pid)}
         return {"leader": leader, "threads": {tid: each for tid, each in own.items() if each != leader}, "since": now_ticks()}
 
     def write(self, where: str, value: Any) -> None:
         """Restore each thread's priority."""
-        for tid in threads(process_at(where).pid):
+        for tid in list_threads(process_from_key(where).pid):
             try:
-                apply(tid, of_thread(tid, value))
+                set_priority(tid, original_priority(tid, value))
             except ProcessLookupError:
                 continue  # ended meanwhile
 
@@ -233,4 +233,4 @@ class ThreadPriorities(ProcessValue):
         return bool(process.started >= entry["was"]["since"])
 
 
-register(ThreadPriorities())
+register_kind(ThreadPriorities())

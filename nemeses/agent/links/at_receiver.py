@@ -11,19 +11,19 @@ import os
 from collections.abc import Sequence
 
 from ..network.nft import NftError
-from ..undo.changes import UNDO
+from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
-from .blackhole import BlackholeRules, why_not_here
-from .receiver_table import Connection, InetTable
+from .blackhole import BlackholeRules, host_rules_unavailable_reason
+from .receiver_table import SshConnection, InetTable
 
-OWN_CONNECTION = "SPLITBRAIN_SSH"  # environment variable with the agent's own ssh connection, as in SSH_CONNECTION
+SSH_CONNECTION_VARIABLE = "SPLITBRAIN_SSH"  # environment variable with the agent's own ssh connection, as in SSH_CONNECTION
 
 
 def choose_at_receiver(
-    run: str, lease_s: float, ledger: Ledger, keep: Sequence[Connection]
+    run: str, lease_s: float, ledger: Ledger, keep: Sequence[SshConnection]
 ) -> tuple[InetTable | BlackholeRules | None, str]:
     """Return (the first mechanism that works on this host or None, why the better ones do not work or "")."""
-    connections = [*keep, *([words] if (words := own_connection()) else [])]
+    connections = [*keep, *([words] if (words := own_ssh_connection()) else [])]
     try:
         table = InetTable(run, lease_s, connections)
         ledger.record_change("inet-table", run, None)
@@ -32,13 +32,13 @@ def choose_at_receiver(
     except (NftError, OSError, ValueError) as error:
         ledger.record_undone("inet-table", run)
         nft_error = str(error)
-    rules_error = why_not_here()
+    rules_error = host_rules_unavailable_reason()
     return (BlackholeRules(connections), nft_error) if not rules_error else (None, f"{nft_error}; {rules_error}")
 
 
-def own_connection() -> list[str]:
+def own_ssh_connection() -> list[str]:
     """Return the agent's own ssh connection as [client address, port, server address, port], or [] if it has none."""
-    words = os.environ.get(OWN_CONNECTION, "").split()
+    words = os.environ.get(SSH_CONNECTION_VARIABLE, "").split()
     return words if len(words) == 4 else []
 
 
@@ -49,4 +49,4 @@ def _remove_table(run: str, how: object) -> None:
         raise OSError(str(error)) from error
 
 
-UNDO["inet-table"] = _remove_table
+UNDO_FUNCTIONS["inet-table"] = _remove_table

@@ -17,15 +17,15 @@ import socket
 import struct
 from collections.abc import Iterable, Mapping, Sequence
 
-from ..network.netns import CLONE_NEWNET, inside
-from ..network.nft import AddressPair, plain
-from ..network.policy_rules import BLACKHOLE, LOCAL_TABLE, TO_TABLE, Rule, Rules, listed
-from ..network.ports import addresses
-from ..undo.changes import UNDO
+from ..network.netns import CLONE_NEWNET, in_netns
+from ..network.nft import AddressPair, normalize_address
+from ..network.policy_rules import BLACKHOLE, LOCAL_TABLE, TO_TABLE, Rule, Rules, list_rules
+from ..network.ports import list_addresses
+from ..undo.changes import UNDO_FUNCTIONS
 
 KIND = "blackhole"  # in the ledger; the key is the receiver's network namespace, and the data its blocked sources
-OURS, LOCAL, LAST = 5, 10, 40000  # rule preferences; lower numbers are evaluated first
-NONLOCAL = {socket.AF_INET: "/proc/sys/net/ipv4/ip_nonlocal_bind", socket.AF_INET6: "/proc/sys/net/ipv6/ip_nonlocal_bind"}
+BLOCK_PREFERENCE, LOCAL_PREFERENCE, TRIAL_PREFERENCE = 5, 10, 40000  # rule preferences; lower numbers are evaluated first
+NONLOCAL_BIND_PATHS = {socket.AF_INET: "/proc/sys/net/ipv4/ip_nonlocal_bind", socket.AF_INET6: "/proc/sys/net/ipv6/ip_nonlocal_bind"}
 ETH_ALL, DATAGRAM_BYTES = 0x0003, 60
 IP, OUTGOING = (0x0800, 0x86DD), 4
 
@@ -34,11 +34,11 @@ def _family(address: str) -> int:
     return socket.AF_INET6 if ":" in address else socket.AF_INET
 
 
-def is_own(address: str) -> bool:
+def is_local_address(address: str) -> bool:
     """Return True if the address belongs to this host, that is, if a socket can be bound to it."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     try:
-        with open(NONLOCAL[family]) as file:
+        with open(NONLOCAL_BIND_PATHS[family]) as file:
             if file.read().strip() == "1":
                 return False  # any address can be bound here, so it proves nothing
     except OSError:
@@ -51,64 +51,64 @@ def is_own(address: str) -> bool:
     return True
 
 
-def drop_rule(netns: str, source: str) -> None:
+def remove_rule(netns: str, source: str) -> None:
     """Remove the rule that blocks a source address."""
-    with inside(netns), Rules() as rules:
-        rules.delete(_family(source), OURS, BLACKHOLE, source)
+    with in_netns(netns), Rules() as rules:
+        rules.delete(_family(source), BLOCK_PREFERENCE, BLACKHOLE, source)
 
 
 def _add_rule(netns: str, source: str) -> None:
     family = _family(source)
-    with inside(netns), Rules() as rules:
-        rules.add(family, LOCAL, TO_TABLE, table=LOCAL_TABLE)
+    with in_netns(netns), Rules() as rules:
+        rules.add(family, LOCAL_PREFERENCE, TO_TABLE, table=LOCAL_TABLE)
         rules.delete(family, 0, TO_TABLE, table=LOCAL_TABLE)
-        rules.add(family, OURS, BLACKHOLE, source)
+        rules.add(family, BLOCK_PREFERENCE, BLACKHOLE, source)
 
 
 def restore_order(netns: str) -> None:
     """Move the lookup of local addresses back to the front. Call this once the last of our rules is gone."""
-    with inside(netns), Rules() as rules:
-        for family in _moved(listed()):  # a kernel without IPv6 refuses any rule of that family
+    with in_netns(netns), Rules() as rules:
+        for family in _reordered_families(list_rules()):  # a kernel without IPv6 refuses any rule of that family
             rules.add(family, 0, TO_TABLE, table=LOCAL_TABLE)
-            rules.delete(family, LOCAL, TO_TABLE, table=LOCAL_TABLE)
+            rules.delete(family, LOCAL_PREFERENCE, TO_TABLE, table=LOCAL_TABLE)
 
 
-def _moved(rules: list[Rule]) -> set[int]:
+def _reordered_families(rules: list[Rule]) -> set[int]:
     """Return the address families whose lookup of local addresses has been moved behind our rules."""
-    return {rule.family for rule in rules if rule.priority == LOCAL and rule.table == LOCAL_TABLE}
+    return {rule.family for rule in rules if rule.priority == LOCAL_PREFERENCE and rule.table == LOCAL_TABLE}
 
 
 def _undo(netns: str, sources: list[str]) -> None:
     with contextlib.suppress(FileNotFoundError):  # the namespace is gone, and its rules with it
         for source in sources:
-            drop_rule(netns, source)
+            remove_rule(netns, source)
         restore_order(netns)
 
 
-UNDO[KIND] = _undo
+UNDO_FUNCTIONS[KIND] = _undo
 
 
-def remove_leftovers(netns: str, of_others: Iterable[AddressPair]) -> list[str]:
+def remove_leftover_rules(netns: str, of_others: Iterable[AddressPair]) -> list[str]:
     """Remove a dead run's rules from a namespace, except those that other runs need. Return their sources, or raise OSError.
 
     Rules do not carry a run id. Ours are recognised by their preference, and by the lookup of local addresses being behind them.
     """
     try:
-        with inside(netns):
-            rules, own = listed(), addresses()
+        with in_netns(netns):
+            rules, own = list_rules(), list_addresses()
     except OSError:  # no such namespace, or no policy rules: then there are none of ours
         return []
-    moved = _moved(rules)
-    found = {rule.source for rule in rules if rule.priority == OURS and rule.action == BLACKHOLE and rule.source and rule.family in moved}
+    moved = _reordered_families(rules)
+    found = {rule.source for rule in rules if rule.priority == BLOCK_PREFERENCE and rule.action == BLACKHOLE and rule.source and rule.family in moved}
     needed = {source for source, destination in of_others if destination in own}
     for source in found - needed:
-        drop_rule(netns, source)
+        remove_rule(netns, source)
     if found and not found & needed:
         restore_order(netns)
     return sorted(found - needed)
 
 
-def why_not() -> str:
+def rules_unavailable_reason() -> str:
     """Try out a rule in a new network namespace. Return "" if it works, otherwise the reason."""
     child = os.fork()
     if child == 0:
@@ -126,12 +126,12 @@ def why_not() -> str:
     return f"policy rules in a network namespace: {os.strerror(code)}" if code else ""
 
 
-def why_not_here() -> str:
+def host_rules_unavailable_reason() -> str:
     """Try out a rule in the current namespace, for an address reserved for documentation. Return "" if it works, otherwise the reason."""
     try:
         with Rules() as rules:
-            rules.add(socket.AF_INET, LAST, BLACKHOLE, "192.0.2.1")
-            rules.delete(socket.AF_INET, LAST, BLACKHOLE, "192.0.2.1")
+            rules.add(socket.AF_INET, TRIAL_PREFERENCE, BLACKHOLE, "192.0.2.1")
+            rules.delete(socket.AF_INET, TRIAL_PREFERENCE, BLACKHOLE, "192.0.2.1")
     except OSError as error:
         return f"policy rules: {os.strerror(error.errno or 1)}"
     return ""
@@ -155,8 +155,8 @@ class BlackholeRules:
 
     def protect(self, connections: Iterable[Sequence[object]]) -> None:
         """Protect more ssh connections, each given as (client address, port, server address, port)."""
-        for client, server in ((plain(str(each[0])), plain(str(each[2]))) for each in connections):
-            self._protected_peers |= {client} if is_own(server) else {server} if is_own(client) else set()
+        for client, server in ((normalize_address(str(each[0])), normalize_address(str(each[2]))) for each in connections):
+            self._protected_peers |= {client} if is_local_address(server) else {server} if is_local_address(client) else set()
 
     def refusal_reason(self, source: str) -> str:
         """Return why this source cannot be blocked, or "" if it can."""
@@ -175,7 +175,7 @@ class BlackholeRules:
             still_needed = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
             if wanted.get(pair) != netns and not still_needed:
                 with contextlib.suppress(FileNotFoundError):  # the namespace is gone, and the rule with it
-                    drop_rule(netns, pair[0])
+                    remove_rule(netns, pair[0])
         for netns, source in {(netns, source) for (source, _), netns in wanted.items()}:
             _add_rule(netns, source)
         for netns in set(self._pairs.values()) - set(wanted.values()) - {netns for netns, _ in shared}:
@@ -215,9 +215,9 @@ class ArrivalCounter:
     def __init__(self, netns: str, pairs: set[AddressPair]) -> None:
         self._counts: dict[AddressPair, int] = {}
         self._pairs = pairs
-        with inside(netns):
+        with in_netns(netns):
             self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(ETH_ALL))
-        program = _filter(sorted({source for source, _ in pairs}))
+        program = _source_filter(sorted({source for source, _ in pairs}))
         code = b"".join(struct.pack("HBBI", *step) for step in program)
         buffer = ctypes.create_string_buffer(code, len(code))
         self._socket.setsockopt(socket.SOL_SOCKET, 26, struct.pack("HxxxxxxP", len(program), ctypes.addressof(buffer)))  # SO_ATTACH_FILTER
@@ -243,11 +243,11 @@ class ArrivalCounter:
 
 def _addresses(data: bytes) -> tuple[str, str]:
     if data[0] >> 4 == 6:
-        return plain(socket.inet_ntop(socket.AF_INET6, data[8:24])), plain(socket.inet_ntop(socket.AF_INET6, data[24:40]))
+        return normalize_address(socket.inet_ntop(socket.AF_INET6, data[8:24])), normalize_address(socket.inet_ntop(socket.AF_INET6, data[24:40]))
     return socket.inet_ntop(socket.AF_INET, data[12:16]), socket.inet_ntop(socket.AF_INET, data[16:20])
 
 
-def _filter(sources: list[str]) -> list[tuple[int, int, int, int]]:
+def _source_filter(sources: list[str]) -> list[tuple[int, int, int, int]]:
     """Return a classic BPF program that accepts the headers of packets from these sources.
 
     IPv6 addresses are matched by their last four bytes only; the rest is compared later.

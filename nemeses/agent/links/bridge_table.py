@@ -13,7 +13,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping
 
-from ..network.nft import AddressPair, plain, run_nft
+from ..network.nft import AddressPair, normalize_address, run_nft
 from . import nft_elements
 
 TABLE = """table bridge {name} {{
@@ -63,7 +63,7 @@ class BridgeTable:
         """Replace the set of blocked pairs in one transaction, which renews all leases and resets all counters."""
         wanted = list(pairs)
         try:
-            nft_elements.change(self.name, wanted, self.lease_s, flush=True)
+            nft_elements.add_elements(self.name, wanted, self.lease_s, flush=True)
         except OSError:  # netlink failed: the nft program either succeeds or explains the problem
             flushed = "".join(f"flush set bridge {self.name} {name}\n" for name in SETS)
             run_nft(["-f", "-"], flushed + self._additions(wanted))
@@ -72,7 +72,7 @@ class BridgeTable:
         """Block more pairs in one transaction. Existing pairs keep their leases and counters."""
         wanted = list(pairs)
         try:
-            nft_elements.change(self.name, wanted, self.lease_s, flush=False)
+            nft_elements.add_elements(self.name, wanted, self.lease_s, flush=False)
         except OSError:
             run_nft(["-f", "-"], self._additions(wanted))
 
@@ -88,7 +88,7 @@ class BridgeTable:
         """Return the number of packets dropped for each pair since the last `set_blocked`."""
         try:
             return {
-                (plain(source), plain(destination)): packets for (source, destination), packets in nft_elements.counts(self.name).items()
+                (normalize_address(source), normalize_address(destination)): packets for (source, destination), packets in nft_elements.read_counts(self.name).items()
             }
         except (OSError, KeyError):
             pass  # netlink failed: the nft program either succeeds or explains the problem
@@ -97,7 +97,7 @@ class BridgeTable:
             for element in item["set"].get("elem", ()) if item.get("set", {}).get("name", "").startswith("seen") else ():
                 inner = element["elem"]
                 source, destination = inner["val"]["concat"]
-                found[plain(source), plain(destination)] = inner.get("counter", {}).get("packets", 0)
+                found[normalize_address(source), normalize_address(destination)] = inner.get("counter", {}).get("packets", 0)
         return found
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:

@@ -13,12 +13,12 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from ..network.nft import AddressPair, NftError, plain
-from ..network.probe import Path, Tried, can_probe, probe
-from ..undo.changes import UNDO
+from ..network.nft import AddressPair, NftError, normalize_address
+from ..network.probe import ProbePath, ProbeResult, can_probe, probe
+from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 from .blackhole import KIND as BLACKHOLE
-from .blackhole import BlackholeRules, is_own, why_not
+from .blackhole import BlackholeRules, is_local_address, rules_unavailable_reason
 from .bridge_table import BridgeTable
 from .other_harnesses import OtherHarnesses
 from .receiver_table import InetTable
@@ -26,7 +26,7 @@ from .receiver_table import InetTable
 Pair = tuple[str, str]
 Place = dict[str, Any]  # the harness's `Place` (a node's pids, namespace and addresses) as JSON
 if TYPE_CHECKING:  # older Python versions on hosts do not support | between classes
-    Mechanism = BridgeTable | InetTable | BlackholeRules
+    BlockingMechanism = BridgeTable | InetTable | BlackholeRules
 
 
 class Link(NamedTuple):
@@ -35,7 +35,7 @@ class Link(NamedTuple):
     source: str
     destination: str
     addresses: tuple[AddressPair, ...]
-    paths: tuple[Path, ...]
+    paths: tuple[ProbePath, ...]
     why_not: str  # why it cannot be blocked, or ""
     waits: str = ""  # a message if a node is down and has no address; the link is blocked once it is back
 
@@ -51,7 +51,7 @@ class Cut(NamedTuple):
 class Cuts:
     """Manages the blocked links of one run."""
 
-    def __init__(self, ledger: Ledger, mechanism: Mechanism) -> None:
+    def __init__(self, ledger: Ledger, mechanism: BlockingMechanism) -> None:
         self._ledger, self._backend = ledger, mechanism
         self._others = OtherHarnesses(ledger.claims)
         self._faults: dict[str, Cut] = {}
@@ -61,7 +61,7 @@ class Cuts:
         self._netns: dict[str, str] = {}  # address -> namespace of its node
         self._totals: dict[AddressPair, int] = {}  # dropped packets over all renewals, excluding our own probes
         self._probes: dict[AddressPair, int] = {}  # our probes since the last renewal
-        self._known_open: set[Path] = set()  # paths on which probes arrived before they were blocked
+        self._known_open: set[ProbePath] = set()  # paths on which probes arrived before they were blocked
         self._known_closed: set[AddressPair] = set()  # pairs on which no probe arrives even when we do not block them
         self.on_change: Callable[[set[AddressPair]], None] = lambda pairs: None  # called with the new set before it is applied
         self.degraded: Callable[[], set[AddressPair]] = set  # pairs with a degraded link, where a missing probe proves nothing
@@ -92,11 +92,11 @@ class Cuts:
         self._known_open = open_before
         results = [self._link_evidence(link, installed_pairs, open_before, after.arrived, still_delivered) for link in links]
         reasons = [pair["why"] for pair in results if pair.get("why")] or [
-            link.waits for link in links if not in_place(results) and link.waits
+            link.waits for link in links if not is_verified(results) and link.waits
         ]
         evidence = {
             "mechanism": self._backend.mechanism,
-            "in_place": in_place(results),
+            "in_place": is_verified(results),
             "pairs": results,
             "took_ms": round(applied / 1e6 - start * 1e3, 2),
             "applied_ns": applied,
@@ -145,7 +145,7 @@ class Cuts:
         """Return the pairs on which a missing probe would currently prove nothing."""
         return self._desired_pairs() | self.degraded() | self._known_closed | self._others.blocked | self._others.degraded
 
-    def _note_closed(self, fresh: list[Path], probe_result: Tried) -> None:
+    def _note_closed(self, fresh: list[ProbePath], probe_result: ProbeResult) -> None:
         """Remember the pairs on which no probe arrived before the fault, say because of a firewall. None need arrive after it either."""
         for path in fresh:
             pair = (path.source, path.destination)
@@ -159,7 +159,7 @@ class Cuts:
         (self._suspended.add if off else self._suspended.discard)(token)
         self._install()
 
-    def paths(self, token: str) -> list[Path]:
+    def paths(self, token: str) -> list[ProbePath]:
         """Return the paths of a fault that can be probed, excluding those that any fault currently blocks or degrades."""
         unprovable = self._unprovable()
         cut = self._faults.get(token)
@@ -228,18 +228,18 @@ class Cuts:
                 return Link(
                     source, destination, (), (), f"{source} and {destination} share the network {unbridged[0]}, which has no bridge here"
                 )
-        if not networks and (waits := waits_for(places, source, destination)):
+        if not networks and (waits := down_node_message(places, source, destination)):
             return Link(source, destination, (), (), "", waits)
         if not networks:
             return Link(source, destination, (), (), f"{source} and {destination} share no network, or one of them has no address now")
         if refused := self._refusal(ours):
             return Link(source, destination, (), (), f"{source} and {destination}: {refused}")
         for place in (ours, theirs):
-            self._netns.update({plain(address): place["netns"] for _, address in place["addresses"]})
-        mine = [(network, plain(address)) for network, address in ours["addresses"]]
-        others = [(network, plain(address)) for network, address in theirs["addresses"]]
+            self._netns.update({normalize_address(address): place["netns"] for _, address in place["addresses"]})
+        mine = [(network, normalize_address(address)) for network, address in ours["addresses"]]
+        others = [(network, normalize_address(address)) for network, address in theirs["addresses"]]
         address_pairs = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
-        paths = [Path(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)]
+        paths = [ProbePath(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)]
         return Link(
             source, destination, tuple((a, b) for a, b, _ in address_pairs), tuple(paths if ours["netns"] and theirs["netns"] else ()), ""
         )
@@ -248,8 +248,8 @@ class Cuts:
         """Return why an address of the source node must not be blocked on this ssh host, or ""."""
         if isinstance(self._backend, BridgeTable) or not self._backend.on_host:
             return ""
-        for address in (plain(address) for _, address in source["addresses"]):
-            if is_own(address):
+        for address in (normalize_address(address) for _, address in source["addresses"]):
+            if is_local_address(address):
                 return f"{address} is an address of the receiving host itself"
             if why := self._backend.refusal_reason(address):
                 return why
@@ -312,7 +312,7 @@ class Cuts:
         self._probes.clear()
 
     def _link_evidence(
-        self, link: Link, installed_pairs: set[AddressPair], before: set[Path], after: set[Path], still_delivered: dict[AddressPair, str]
+        self, link: Link, installed_pairs: set[AddressPair], before: set[ProbePath], after: set[ProbePath], still_delivered: dict[AddressPair, str]
     ) -> dict[str, Any]:
         pair: dict[str, Any] = {"src": link.source, "dst": link.destination}
         if link.waits:
@@ -329,13 +329,13 @@ class Cuts:
         return {**pair, "in_place": not why, "proof": "probe" if proved else "rule", **({"why": why} if why else {})}
 
 
-def waits_for(places: dict[str, Place], source: str, destination: str) -> str:
+def down_node_message(places: dict[str, Place], source: str, destination: str) -> str:
     """Return a message if one of the two nodes is down without a network, like a stopped container. Otherwise return ""."""
     gone = [node for node in (source, destination) if not places[node]["pids"] and not places[node]["netns"]]
     return f"{gone[0]} is down: its links are affected when it is back" if gone else ""
 
 
-def in_place(shown: list[dict[str, Any]]) -> bool:
+def is_verified(shown: list[dict[str, Any]]) -> bool:
     """Return True if the fault is verified on every pair that is not waiting for a node, and not all pairs are waiting."""
     return all(pair["in_place"] or pair.get("waits") for pair in shown) and (not shown or any(pair["in_place"] for pair in shown))
 
@@ -347,10 +347,10 @@ def _remove_table(run: str, how: object) -> None:
         raise OSError(str(error)) from error
 
 
-UNDO["bridge-table"] = _remove_table
+UNDO_FUNCTIONS["bridge-table"] = _remove_table
 
 
-def choose(run: str, lease_s: float, ledger: Ledger) -> tuple[BridgeTable | BlackholeRules | None, str]:
+def choose_blocking_mechanism(run: str, lease_s: float, ledger: Ledger) -> tuple[BridgeTable | BlackholeRules | None, str]:
     """Return (the first mechanism that works here or None, why the better ones do not work or "")."""
     table = BridgeTable(run, lease_s)
     try:
@@ -360,5 +360,5 @@ def choose(run: str, lease_s: float, ledger: Ledger) -> tuple[BridgeTable | Blac
     except (NftError, OSError, ValueError) as error:
         ledger.record_undone("bridge-table", run)
         refused = str(error)
-    other = why_not()
+    other = rules_unavailable_reason()
     return (BlackholeRules(), refused) if not other else (None, f"{refused}; {other}")

@@ -19,10 +19,10 @@ import struct
 import time
 from typing import Any, NamedTuple
 
-from ..busy import stretch
-from ..network.netns import inside
+from ..busy import scale_timeout
+from ..network.netns import in_netns
 from ..network.nft import NftError, NftMissing, run_nft
-from ..undo.changes import UNDO
+from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 
 TABLE = """table inet {name} {{
@@ -31,14 +31,14 @@ TABLE = """table inet {name} {{
   chain input {{ type filter hook input priority -300; policy accept; meta l4proto {{ tcp, udp }} th sport @silent drop; }}
 }}
 """
-DNS, SILENT = 53, "no-names"
-ANSWER_S, SILENCE_S = 1.0, 0.4
+DNS_PORT, DNS_TOPIC = 53, "no-names"
+ANSWER_TIMEOUT_S, SILENCE_S = 1.0, 0.4
 
 
 def remove_table(netns: str, name: str) -> bool:
     """Delete our table in a node's namespace, and return False if it was not there. Raise OSError if it cannot be deleted."""
     try:
-        with inside(netns):
+        with in_netns(netns):
             run_nft(["delete", "table", "inet", name])
     except FileNotFoundError:  # the namespace is gone, and the table with it
         return False
@@ -53,10 +53,10 @@ def _undo(netns: str, name: str) -> None:
     remove_table(netns, name)
 
 
-UNDO["names"] = _undo
+UNDO_FUNCTIONS["names"] = _undo
 
 
-def table_of(run: str) -> str:
+def table_name(run: str) -> str:
     """Return the name of a run's table in its nodes' namespaces."""
     return f"splitbrain_{run}_names"
 
@@ -111,42 +111,42 @@ class Dns:
         known = self._blocked.get(node)
         others = self._other_runs(netns)
         if known is None or known.netns != netns:
-            answered = not others and _answers(place, stretch(ANSWER_S))
-            name = table_of(self._ledger.run)
+            answered = not others and _can_resolve(place, scale_timeout(ANSWER_TIMEOUT_S))
+            name = table_name(self._ledger.run)
             self._ledger.record_change("names", netns, name)
             try:
-                with inside(netns):
+                with in_netns(netns):
                     run_nft(["-f", "-"], TABLE.format(name=name))
                 self._renew_lease(netns)
-                self._ledger.claims.announce(SILENT, sorted({*self._blocked_namespaces(), _space(netns)}))
+                self._ledger.claims.announce(DNS_TOPIC, sorted({*self._blocked_namespaces(), _namespace_id(netns)}))
             except NftError as error:
                 return f"{node}: {error}", "none"
             known = self._blocked[node] = _Blocked(netns, answered, 0)
         before = self._count_dropped(netns)
-        silent = bool(others) or not _answers(place, SILENCE_S)
+        silent = bool(others) or not _can_resolve(place, SILENCE_S)
         self._blocked[node] = known._replace(base=known.base + self._count_dropped(netns) - before)
         proof = "probe" if known.answered else "rule"
         return ("" if silent else f"{node}: its name server still answers"), proof
 
     def _blocked_namespaces(self) -> list[int]:
         """Return the namespaces in which we drop answers, to be announced to other harnesses."""
-        return sorted({_space(blocked.netns) for blocked in self._blocked.values()} - {0})
+        return sorted({_namespace_id(blocked.netns) for blocked in self._blocked.values()} - {0})
 
     def _other_runs(self, netns: str) -> list[str]:
         """Return the other runs that drop answers in this namespace. While any does, a missing answer proves nothing."""
-        return sorted(run for run, namespaces in self._ledger.claims.announced(SILENT).items() if _space(netns) in namespaces)
+        return sorted(run for run, namespaces in self._ledger.claims.announced(DNS_TOPIC).items() if _namespace_id(netns) in namespaces)
 
     def _renew_lease(self, netns: str) -> None:
-        name = table_of(self._ledger.run)
-        text = f"flush set inet {name} silent\nadd element inet {name} silent {{ {DNS} timeout {self._ledger.lease_s:g}s }}\n"
-        with inside(netns):
+        name = table_name(self._ledger.run)
+        text = f"flush set inet {name} silent\nadd element inet {name} silent {{ {DNS_PORT} timeout {self._ledger.lease_s:g}s }}\n"
+        with in_netns(netns):
             run_nft(["-f", "-"], text)
 
     def _count_dropped(self, netns: str) -> int:
         """Return the number of answers dropped in this namespace."""
         try:
-            with inside(netns):
-                listed = json.loads(run_nft(["-j", "list", "table", "inet", table_of(self._ledger.run)]))["nftables"]
+            with in_netns(netns):
+                listed = json.loads(run_nft(["-j", "list", "table", "inet", table_name(self._ledger.run)]))["nftables"]
         except (NftError, OSError):
             return 0
         rules = [each["rule"] for each in listed if "rule" in each]
@@ -164,15 +164,15 @@ class Dns:
             if node in still_blocked:
                 continue
             self._blocked.pop(node)
-            remove_table(blocked.netns, table_of(self._ledger.run))
+            remove_table(blocked.netns, table_name(self._ledger.run))
             self._ledger.record_undone("names", blocked.netns)
-            self._ledger.claims.announce(SILENT, self._blocked_namespaces())
+            self._ledger.claims.announce(DNS_TOPIC, self._blocked_namespaces())
             if others := self._other_runs(blocked.netns):
                 results[node]["note"] = f"another harness (run {', '.join(others)}) still drops the answers"
             elif (
                 blocked.answered
                 and (not blocked.netns or os.path.exists(blocked.netns))
-                and not _answers(self._places[node], stretch(ANSWER_S))
+                and not _can_resolve(self._places[node], scale_timeout(ANSWER_TIMEOUT_S))
             ):
                 reasons.append(f"{node}: its name server does not answer, as it did before")
         evidence: dict[str, Any] = {
@@ -207,7 +207,7 @@ class Dns:
         return [f"{node} gets no answers from name servers" for node in sorted(self._blocked)]
 
 
-def _space(netns: str) -> int:
+def _namespace_id(netns: str) -> int:
     """Return a network namespace's inode number, or 0 if it is gone."""
     try:
         return os.stat(netns or "/proc/self/ns/net").st_ino
@@ -215,31 +215,31 @@ def _space(netns: str) -> int:
         return 0
 
 
-def _answers(place: dict[str, Any], limit_s: float) -> bool:
+def _can_resolve(place: dict[str, Any], limit_s: float) -> bool:
     """Return True if one of the node's name servers answers a query from its namespace, even with "no such name"."""
     with contextlib.suppress(OSError):
-        for server in _servers(place["pids"])[:2]:
-            with inside(place["netns"]):
+        for server in _name_servers(place["pids"])[:2]:
+            with in_netns(place["netns"]):
                 query_socket = socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM)
             with query_socket:
                 query_socket.setblocking(False)
                 query_id, until = os.urandom(2), time.monotonic() + limit_s
-                query_socket.connect((server, DNS))
-                query_socket.send(_question(query_id, [address for _, address in place["addresses"]]))
+                query_socket.connect((server, DNS_PORT))
+                query_socket.send(_build_query(query_id, [address for _, address in place["addresses"]]))
                 while select.select([query_socket], [], [], max(0.0, until - time.monotonic()))[0]:
                     if query_socket.recv(4096)[:2] == query_id:
                         return True
     return False
 
 
-def _servers(pids: list[int]) -> list[str]:
+def _name_servers(pids: list[int]) -> list[str]:
     """Return the name servers in the resolv.conf of the node's first process."""
     with open(f"/proc/{pids[0]}/root/etc/resolv.conf" if pids else "/dev/null") as file:
         words = [line.split() for line in file]
     return [each[1] for each in words if len(each) > 1 and each[0] == "nameserver"]
 
 
-def _question(query_id: bytes, addresses: list[str]) -> bytes:
+def _build_query(query_id: bytes, addresses: list[str]) -> bytes:
     """Build a reverse lookup of the node's own address, which Docker's resolver answers without asking another server."""
     own = next((address for address in addresses if ":" not in address), "127.0.0.1")
     labels = ipaddress.ip_address(own).reverse_pointer.split(".")

@@ -16,7 +16,7 @@ from ..network.nft import NftError
 from ..network.probe import probe
 from .cuts import Cuts
 
-SHORTEST_S = 0.05
+MIN_PHASE_S = 0.05
 
 
 class _Flap:
@@ -39,8 +39,8 @@ class Flaps:
     def flap(self, ask: dict[str, Any]) -> dict[str, Any]:
         """Start blocking the pairs for "down_s" and unblocking them for "up_s" in turn. Return the evidence of the first block."""
         down_s, up_s = float(ask["down_s"]), float(ask["up_s"])
-        if min(down_s, up_s) < SHORTEST_S:
-            return {"mechanism": "", "in_place": False, "why": f"a link must be down, and up, for at least {SHORTEST_S:g} s", "pairs": []}
+        if min(down_s, up_s) < MIN_PHASE_S:
+            return {"mechanism": "", "in_place": False, "why": f"a link must be down, and up, for at least {MIN_PHASE_S:g} s", "pairs": []}
         start = time.monotonic()
         found = self._cuts.block(ask["token"], [(a, b) for a, b in ask["pairs"]], ask["nodes"])
         if ask["token"] in self._cuts.fault_ids:

@@ -13,10 +13,10 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from ..network.nft import plain
-from ..network.packet_sockets import MARK, PASS
+from ..network.nft import normalize_address
+from ..network.packet_sockets import SO_MARK, BYPASS_MARK
 
-ROUNDS, APART_S = 3, 0.008  # the first packet may wait for address resolution
+ROUNDS, ROUND_INTERVAL_S = 3, 0.008  # the first packet may wait for address resolution
 
 
 class HostProbes:
@@ -35,7 +35,7 @@ class HostProbes:
             sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
             sock.setblocking(False)
             try:
-                sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links, so that a missing probe means a blocked link
+                sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links, so that a missing probe means a blocked link
                 sock.bind((address, 0))
                 self._sockets[address] = sock
             except OSError as error:
@@ -48,7 +48,7 @@ class HostProbes:
         sent = {(str(source), str(destination)): 0 for source, destination, _ in paths}
         for number in range(ROUNDS):
             if number:
-                time.sleep(APART_S)
+                time.sleep(ROUND_INTERVAL_S)
             for source, destination, port in paths:
                 try:
                     self._sockets[source].sendto(bytes.fromhex(nonce), (destination, port))
@@ -69,7 +69,7 @@ class HostProbes:
                     data, sender = ready.recvfrom(64)
                 except OSError:  # an ICMP error for an earlier datagram
                     continue
-                path = (plain(sender[0]), plain(ready.getsockname()[0]))
+                path = (normalize_address(sender[0]), normalize_address(ready.getsockname()[0]))
                 if data == bytes.fromhex(nonce) and path in wanted:
                     arrived.add(path)
         return {"arrived": sorted(arrived)}

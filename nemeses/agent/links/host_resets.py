@@ -14,19 +14,19 @@ import time
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from ..network.frames import ETHERNET
-from ..network.nft import plain
-from ..network.packet_sockets import MARK, PASS
+from ..network.frames import ETHERNET_HEADER_SIZE
+from ..network.nft import normalize_address
+from ..network.packet_sockets import SO_MARK, BYPASS_MARK
 from ..network.ports import Port
 from ..network.routes import route_to
-from .receiver_table import connection_of
-from .resets import FRESH_S, VNET, Connection, Rounds, connections
+from .receiver_table import parse_connection
+from .resets import CONNECT_TIMEOUT_S, EMPTY_VNET_HEADER, TcpConnection, ResetExchange, established_connections
 
 
-class HostRounds(Rounds):
+class HostResetExchange(ResetExchange):
     """A reset exchange that resets only the remote end of each connection."""
 
-    def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
+    def __init__(self, wanted: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
         super().__init__((), ports)
         self.ends = {each.flipped for each in wanted}
         self._raw: dict[int, socket.socket] = {}
@@ -36,18 +36,18 @@ class HostRounds(Rounds):
         try:
             for family in {socket.AF_INET6 if ":" in end.own else socket.AF_INET for end in self.ends}:
                 self._raw[family] = sock = socket.socket(family, socket.SOCK_RAW, socket.IPPROTO_RAW)
-                sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
+                sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links
             super().run()
         finally:
             for each in self._raw.values():
                 each.close()
 
-    def _macs(self, end: Connection) -> tuple[bytes, bytes]:
+    def _macs(self, end: TcpConnection) -> tuple[bytes, bytes]:
         return bytes(6), bytes(6)  # unused: Linux adds the Ethernet header
 
-    def _send(self, writers: dict[int, socket.socket], end: Connection, frame: bytes) -> None:
+    def _send(self, writers: dict[int, socket.socket], end: TcpConnection, frame: bytes) -> None:
         with contextlib.suppress(OSError):  # without a route there are no connections either
-            self._raw[socket.AF_INET6 if ":" in end.own else socket.AF_INET].sendto(frame[len(VNET) + ETHERNET :], (end.own, 0))
+            self._raw[socket.AF_INET6 if ":" in end.own else socket.AF_INET].sendto(frame[len(EMPTY_VNET_HEADER) + ETHERNET_HEADER_SIZE :], (end.own, 0))
 
 
 class HostResets:
@@ -58,22 +58,22 @@ class HostResets:
         self._listeners: list[socket.socket] = []
         self.commands = {
             "connections": lambda ask: {"connections": self.connections_between(ask["addresses"])},
-            "reset-far": lambda ask: self.reset([Connection(*each) for each in ask["connections"]]),
+            "reset-far": lambda ask: self.reset([TcpConnection(*each) for each in ask["connections"]]),
             "door": lambda ask: self.listen(ask["addresses"]),
             "knock": lambda ask: self.try_connect(ask["paths"]),
         }
 
-    def connections_between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[Connection]:
+    def connections_between(self, addresses: Sequence[tuple[Sequence[str], Sequence[str]]]) -> list[TcpConnection]:
         """Return the established connections between each (our addresses, a peer's addresses), except the harness's."""
-        established = connections("")
-        protected = {Connection(*connection_of(each)) for each in self._protected}
+        established = established_connections("")
+        protected = {TcpConnection(*parse_connection(each)) for each in self._protected}
         found = []
         for ours, theirs in addresses:
-            mine, others = ({plain(address) for address in each} for each in (ours, theirs))
+            mine, others = ({normalize_address(address) for address in each} for each in (ours, theirs))
             found += [each for each in established if each.own in mine and each.peer in others]
         return sorted(each for each in set(found) if each not in protected and each.flipped not in protected)
 
-    def reset(self, wanted: Sequence[Connection]) -> dict[str, Any]:
+    def reset(self, wanted: Sequence[TcpConnection]) -> dict[str, Any]:
         """Reset the remote end of each connection. Raise OSError if a peer cannot be reached."""
         ports = {}
         for peer in {each.peer for each in wanted}:
@@ -81,7 +81,7 @@ class HostResets:
             if not route.ethernet:
                 raise OSError(f"packets to {peer} leave by {route.name}, whose frames are not Ethernet's")
             ports[peer] = Port(route.name, route.number, b"")
-        rounds = HostRounds(wanted, ports)
+        rounds = HostResetExchange(wanted, ports)
         rounds.run()
         return {"told": len(rounds.resets_sent)}
 
@@ -94,7 +94,7 @@ class HostResets:
         for address in addresses:
             with contextlib.suppress(OSError):
                 made = socket.create_server((address, 0), family=socket.AF_INET6 if ":" in address else socket.AF_INET)
-                made.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # its replies bypass degraded links
+                made.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # its replies bypass degraded links
                 self._listeners.append(made)
                 ports[address] = made.getsockname()[1]
         return {"ports": ports}
@@ -104,13 +104,13 @@ class HostResets:
         made, pending = [], {}
         for source, destination, port in paths:
             each = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_STREAM)
-            each.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # bypass degraded links
+            each.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links
             each.setblocking(False)
             pending[each] = [source, destination]
             with contextlib.suppress(OSError):
                 each.bind((source, 0))
                 each.connect_ex((destination, port))
-        deadline = time.monotonic() + FRESH_S
+        deadline = time.monotonic() + CONNECT_TIMEOUT_S
         while pending and (left := deadline - time.monotonic()) > 0:
             for each in select.select([], list(pending), [], left)[1]:
                 ends = pending.pop(each)

@@ -14,7 +14,7 @@ import socket
 import struct
 from collections.abc import Iterable
 
-from ..busy import stretch
+from ..busy import scale_timeout
 
 AddressPair = tuple[str, str]
 # Constants from linux/netlink.h and linux/netfilter/nf_tables.h, without their prefixes.
@@ -26,11 +26,11 @@ REQUEST, ACK, DUMP, CREATE = 0x1, 0x4, 0x300, 0x400
 NESTED = 0x8000
 TABLE, SET, ELEMENTS = 1, 2, 3
 KEY, TIMEOUT, EXPRESSION, EXPRESSIONS = 1, 4, 7, 11
-LIMIT_S = 2.0
+TIMEOUT_S = 2.0
 SETS = (("cut4", "seen4", socket.AF_INET, 4), ("cut6", "seen6", socket.AF_INET6, 16))  # (drop set, count set, family, address size)
 
 
-def _attribute(kind: int, data: bytes) -> bytes:
+def _encode_attribute(kind: int, data: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
@@ -39,7 +39,7 @@ def _message(kind: int, flags: int, number: int, family: int, resource: int, bod
     return struct.pack("=IHHII", 16 + len(data), kind, flags, number, 0) + data
 
 
-def _attributes(data: bytes) -> dict[int, bytes]:
+def _parse_attributes(data: bytes) -> dict[int, bytes]:
     found = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
@@ -48,7 +48,7 @@ def _attributes(data: bytes) -> dict[int, bytes]:
     return found
 
 
-def _each(data: bytes) -> Iterable[bytes]:
+def _payloads(data: bytes) -> Iterable[bytes]:
     """Yield the payload of each attribute in a list."""
     while len(data) >= 4:
         (length,) = struct.unpack_from("=H", data)
@@ -56,13 +56,13 @@ def _each(data: bytes) -> Iterable[bytes]:
         data = data[(max(length, 4) + 3) & ~3 :]
 
 
-def _where(table: str, name: str) -> bytes:
-    return _attribute(TABLE, table.encode() + b"\0") + _attribute(SET, name.encode() + b"\0")
+def _set_attributes(table: str, name: str) -> bytes:
+    return _encode_attribute(TABLE, table.encode() + b"\0") + _encode_attribute(SET, name.encode() + b"\0")
 
 
 def _socket() -> socket.socket:
     sock = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETFILTER)
-    sock.settimeout(stretch(LIMIT_S))
+    sock.settimeout(scale_timeout(TIMEOUT_S))
     return sock
 
 
@@ -76,21 +76,21 @@ def _messages(netlink: socket.socket) -> Iterable[tuple[int, bytes]]:
             data = data[(length + 3) & ~3 :]
 
 
-def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool) -> None:
+def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool) -> None:
     """Add pairs to the table's sets in one transaction, after emptying them if `flush` is true. Raise OSError on failure."""
     wanted = list(pairs)
     parts = [_message(BEGIN, REQUEST, 0, 0, NFTABLES)]
     for *names, family, _ in SETS:
         for name in names if flush else ():
-            parts.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(parts), BRIDGE, 0, _where(table, name)))
+            parts.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(parts), BRIDGE, 0, _set_attributes(table, name)))
         family_pairs = [pair for pair in wanted if (":" in pair[0]) == (family == socket.AF_INET6)]
         elements = b""
         for pair in sorted(family_pairs):
             key = b"".join(socket.inet_pton(family, address) for address in pair)
-            body = _attribute(KEY | NESTED, _attribute(1, key)) + _attribute(TIMEOUT, struct.pack(">Q", int(lease_s * 1000)))
-            elements += _attribute(1 | NESTED, body)
+            body = _encode_attribute(KEY | NESTED, _encode_attribute(1, key)) + _encode_attribute(TIMEOUT, struct.pack(">Q", int(lease_s * 1000)))
+            elements += _encode_attribute(1 | NESTED, body)
         for name in names if elements else ():
-            body = _where(table, name) + _attribute(ELEMENTS | NESTED, elements)
+            body = _set_attributes(table, name) + _encode_attribute(ELEMENTS | NESTED, elements)
             parts.append(_message(NFTABLES << 8 | NEW_ELEMENT, REQUEST | ACK | CREATE, len(parts), BRIDGE, 0, body))
     pending_acks = len(parts) - 1
     if not pending_acks:
@@ -108,30 +108,30 @@ def change(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool
                     return
 
 
-def counts(table: str) -> dict[AddressPair, int]:
+def read_counts(table: str) -> dict[AddressPair, int]:
     """Return the packet count of each pair in the table's sets. Raise OSError on failure."""
     found: dict[AddressPair, int] = {}
     with _socket() as netlink:
         for number, (_, name, family, size) in enumerate(SETS, 1):
-            netlink.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, number, BRIDGE, 0, _where(table, name)))
+            netlink.send(_message(NFTABLES << 8 | GET_ELEMENT, REQUEST | DUMP, number, BRIDGE, 0, _set_attributes(table, name)))
             for kind, body in _messages(netlink):
                 if kind == DONE:
                     break
                 if kind == ERROR:
                     code = -struct.unpack_from("=i", body)[0]
                     raise OSError(code, f"nf_tables: {os.strerror(code)}")
-                for element in _each(_attributes(body[4:]).get(ELEMENTS, b"")):
-                    parts = _attributes(element)
-                    key = _attributes(parts[KEY])[1]
+                for element in _payloads(_parse_attributes(body[4:]).get(ELEMENTS, b"")):
+                    parts = _parse_attributes(element)
+                    key = _parse_attributes(parts[KEY])[1]
                     source, destination = (socket.inet_ntop(family, key[i : i + size]) for i in (0, size))
-                    found[source, destination] = _packets(parts)
+                    found[source, destination] = _packet_count(parts)
     return found
 
 
-def _packets(element: dict[int, bytes]) -> int:
-    expressions = [element[EXPRESSION]] if EXPRESSION in element else list(_each(element.get(EXPRESSIONS, b"")))
+def _packet_count(element: dict[int, bytes]) -> int:
+    expressions = [element[EXPRESSION]] if EXPRESSION in element else list(_payloads(element.get(EXPRESSIONS, b"")))
     for expression in expressions:
-        parts = _attributes(expression)
+        parts = _parse_attributes(expression)
         if parts.get(1, b"").rstrip(b"\0") == b"counter":
-            return int.from_bytes(_attributes(parts[2]).get(2, b""), "big")
+            return int.from_bytes(_parse_attributes(parts[2]).get(2, b""), "big")
     return 0

@@ -12,13 +12,13 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from ..busy import stretch
+from ..busy import scale_timeout
 from ..network.nft import AddressPair
 from ..undo.claims import Claims
 
-CUT, DEGRADED, DROPPED = "cut", "worse", "heeded"  # announcement topics in the shared record
-DROP_S = 5.0  # an agent that is busy measuring may take this long to notice a block
-AGAIN_S = 0.01
+BLOCKED_TOPIC, DEGRADED_TOPIC, DROPPED_TOPIC = "cut", "worse", "heeded"  # announcement topics in the shared record
+DROP_TIMEOUT_S = 5.0  # an agent that is busy measuring may take this long to notice a block
+POLL_INTERVAL_S = 0.01
 
 
 class OtherHarnesses:
@@ -31,12 +31,12 @@ class OtherHarnesses:
     @property
     def blocked(self) -> set[AddressPair]:
         """The pairs that other harnesses currently block."""
-        return set(self._runs_by_pair(CUT))
+        return set(self._runs_by_pair(BLOCKED_TOPIC))
 
     @property
     def degraded(self) -> set[AddressPair]:
         """The pairs that other harnesses currently degrade."""
-        return set(self._runs_by_pair(DEGRADED))
+        return set(self._runs_by_pair(DEGRADED_TOPIC))
 
     def _runs_by_pair(self, what: str) -> dict[AddressPair, str]:
         return {(source, destination): run for run, pairs in self._claims.announced(what).items() for source, destination in pairs}
@@ -51,7 +51,7 @@ class OtherHarnesses:
         wanted = set(pairs)
         only_removing, self._announced_blocks = wanted <= self._announced_blocks, wanted
         with contextlib.suppress(*([OSError] if only_removing else [])):
-            self._claims.announce(CUT, _listed(wanted))
+            self._claims.announce(BLOCKED_TOPIC, _as_json(wanted))
 
     def announce_degraded(self, pairs: Iterable[AddressPair], alone: Iterable[AddressPair] = ()) -> str:
         """Announce the full set of pairs that we degrade, and return "".
@@ -64,24 +64,24 @@ class OtherHarnesses:
             runs = [run for run, theirs in others.items() if any((source, destination) in wanted for source, destination in theirs)]
             return ", ".join(sorted(runs))
 
-        return self._claims.announce(DEGRADED, _listed(pairs), conflicting_runs)
+        return self._claims.announce(DEGRADED_TOPIC, _as_json(pairs), conflicting_runs)
 
     def announce_dropped(self, pairs: Iterable[AddressPair]) -> None:
         """Announce the pairs that we degrade but do not deliver, because other runs block them."""
-        self._claims.announce(DROPPED, _listed(pairs))
+        self._claims.announce(DROPPED_TOPIC, _as_json(pairs))
 
     def wait_until_dropped(self, pairs: Iterable[AddressPair]) -> dict[AddressPair, str]:
         """Wait until other runs' forwarders honour our block of these pairs. Return pair -> run for those that do not in time."""
-        wanted, until = set(pairs), time.monotonic() + stretch(DROP_S)
+        wanted, until = set(pairs), time.monotonic() + scale_timeout(DROP_TIMEOUT_S)
         while True:
-            dropped = self._claims.announced(DROPPED)
+            dropped = self._claims.announced(DROPPED_TOPIC)
             pending = {
-                pair: run for pair, run in self._runs_by_pair(DEGRADED).items() if pair in wanted and list(pair) not in dropped.get(run, [])
+                pair: run for pair, run in self._runs_by_pair(DEGRADED_TOPIC).items() if pair in wanted and list(pair) not in dropped.get(run, [])
             }
             if not pending or time.monotonic() > until:
                 return pending
-            time.sleep(AGAIN_S)
+            time.sleep(POLL_INTERVAL_S)
 
 
-def _listed(pairs: Iterable[AddressPair]) -> list[list[str]]:
+def _as_json(pairs: Iterable[AddressPair]) -> list[list[str]]:
     return sorted([source, destination] for source, destination in pairs)

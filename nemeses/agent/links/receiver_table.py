@@ -12,10 +12,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 
-from ..network.nft import AddressPair, NftError, plain, run_nft
+from ..network.nft import AddressPair, NftError, normalize_address, run_nft
 from .bridge_table import SETS
 
-Connection = Sequence[object]  # (client address, port, server address, port), as in sshd's SSH_CONNECTION
+SshConnection = Sequence[object]  # (client address, port, server address, port), as in sshd's SSH_CONNECTION
 TABLE = """table inet {name} {{
   set keep4 {{ type ipv4_addr . inet_service . ipv4_addr . inet_service; }}
   set keep6 {{ type ipv6_addr . inet_service . ipv6_addr . inet_service; }}
@@ -37,7 +37,7 @@ TABLE = """table inet {name} {{
   }}
 }}
 """
-KEPT = """ip saddr . tcp sport . ip daddr . tcp dport @keep4 accept
+ACCEPT_RULES = """ip saddr . tcp sport . ip daddr . tcp dport @keep4 accept
     ip6 saddr . tcp sport . ip6 daddr . tcp dport @keep6 accept
     icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept"""
 
@@ -48,19 +48,19 @@ class InetTable:
     mechanism = "nft set at the receiver"
     on_host = True
 
-    def __init__(self, run: str, lease_s: float, keep: Iterable[Connection] = ()) -> None:
+    def __init__(self, run: str, lease_s: float, keep: Iterable[SshConnection] = ()) -> None:
         self.name, self.lease_s = f"splitbrain_{run}", lease_s
-        self.keep = [connection_of(each) for each in keep]
+        self.keep = [parse_connection(each) for each in keep]
         self._pairs: list[AddressPair] = []
 
     def create(self) -> None:
         """Create the table, replacing an old one. Raise NftError if nft or the inet family is missing."""
         self.remove()
-        run_nft(["-f", "-"], TABLE.format(name=self.name, kept=KEPT) + kept("inet", self.name, self.keep))
+        run_nft(["-f", "-"], TABLE.format(name=self.name, kept=ACCEPT_RULES) + protect_commands("inet", self.name, self.keep))
 
-    def protect(self, connections: Iterable[Connection]) -> None:
+    def protect(self, connections: Iterable[SshConnection]) -> None:
         """Protect more ssh connections from being blocked."""
-        run_nft(["-f", "-"], kept("inet", self.name, [connection_of(each) for each in connections]))
+        run_nft(["-f", "-"], protect_commands("inet", self.name, [parse_connection(each) for each in connections]))
 
     def remove(self) -> None:
         """Delete the table if it exists."""
@@ -69,7 +69,7 @@ class InetTable:
 
     def exists(self) -> bool:
         """Return True if the table exists."""
-        return self.name in tables()
+        return self.name in list_tables()
 
     def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str]) -> None:
         """Replace the set of blocked sources in one transaction, which renews all leases and resets all counters."""
@@ -92,7 +92,7 @@ class InetTable:
                 continue
             for element in item["set"].get("elem", ()):
                 inner = element["elem"]
-                packets[plain(inner["val"])] = inner.get("counter", {}).get("packets", 0)
+                packets[normalize_address(inner["val"])] = inner.get("counter", {}).get("packets", 0)
         installed_pairs = [pair for pair in self._pairs if pair[0] in packets]
         return {pair: packets.pop(pair[0], 0) for pair in installed_pairs}
 
@@ -105,16 +105,16 @@ class InetTable:
         return ""
 
 
-def connection_of(words: Connection) -> tuple[str, int, str, int]:
+def parse_connection(words: SshConnection) -> tuple[str, int, str, int]:
     """Return an ssh connection with normalized addresses and integer ports. Raise NftError if it is invalid."""
     try:
         client, client_port, server, server_port = (str(word) for word in words)
-        return plain(client), int(client_port), plain(server), int(server_port)
+        return normalize_address(client), int(client_port), normalize_address(server), int(server_port)
     except ValueError as error:
         raise NftError(f"{' '.join(map(str, words))} is not an ssh connection: {error}") from None
 
 
-def kept(family: str, table: str, connections: Iterable[tuple[str, int, str, int]]) -> str:
+def protect_commands(family: str, table: str, connections: Iterable[tuple[str, int, str, int]]) -> str:
     """Return nft commands that protect these connections, in both directions: one node's host may be the ssh client of another."""
     lines = []
     for client, client_port, server, server_port in connections:
@@ -124,7 +124,7 @@ def kept(family: str, table: str, connections: Iterable[tuple[str, int, str, int
     return "".join(lines)
 
 
-def tables() -> list[str]:
+def list_tables() -> list[str]:
     """Return the names of all runs' inet tables on this host. Raise NftError if nft is missing."""
     listed = json.loads(run_nft(["-j", "list", "tables"]))["nftables"]
     found = (item["table"] for item in listed if "table" in item)

@@ -17,23 +17,23 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
-from ..network.frames import ETHERNET, addresses, checksum
-from ..network.netns import inside
-from ..network.nft import AddressPair, plain
-from ..network.packet_sockets import ALL, attach, bind_to, only_from_tcp, packed, packet_socket
+from ..network.frames import ETHERNET_HEADER_SIZE, frame_addresses, checksum
+from ..network.netns import in_netns
+from ..network.nft import AddressPair, normalize_address
+from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, tcp_source_filter, pack_address, packet_socket
 from ..network.ports import Port, ports_of
 
 ESTABLISHED = "01"
 RST, SYN, ACK = 0x04, 0x02, 0x10
 ROUNDS, ROUND_S = 6, 0.06  # a socket answers unexpected segments at most every 500 ms
 QUIET_S = 0.005  # once every end has been sent an RST, this much silence ends the round
-TRIES = 8
-ENDED_S = 0.1
-FRESH_S = 1.0
-VNET = bytes(10)
+MAX_ATTEMPTS = 8
+CLOSE_TIMEOUT_S = 0.1
+CONNECT_TIMEOUT_S = 1.0
+EMPTY_VNET_HEADER = bytes(10)
 
 
-class Connection(NamedTuple):
+class TcpConnection(NamedTuple):
     """A TCP connection as seen from one of its ends."""
 
     own: str
@@ -42,25 +42,25 @@ class Connection(NamedTuple):
     peer_port: int
 
     @property
-    def flipped(self) -> Connection:
+    def flipped(self) -> TcpConnection:
         """The same connection as seen from the other end."""
-        return Connection(self.peer, self.peer_port, self.own, self.own_port)
+        return TcpConnection(self.peer, self.peer_port, self.own, self.own_port)
 
 
-def connections(netns: str) -> set[Connection]:
+def established_connections(netns: str) -> set[TcpConnection]:
     """Return the established TCP connections in a network namespace. IPv4-mapped addresses are returned as IPv4."""
     found = set()
-    with inside(netns):
+    with in_netns(netns):
         for name in ("tcp", "tcp6"):
             with contextlib.suppress(FileNotFoundError), open(f"/proc/thread-self/net/{name}") as file:
                 for line in file.readlines()[1:]:
                     fields = line.split()
                     if fields[3] == ESTABLISHED:
-                        found.add(Connection(*_end(fields[1]), *_end(fields[2])))
+                        found.add(TcpConnection(*_parse_endpoint(fields[1]), *_parse_endpoint(fields[2])))
     return found
 
 
-def _end(text: str) -> tuple[str, int]:
+def _parse_endpoint(text: str) -> tuple[str, int]:
     """Parse an endpoint from /proc (0100007F:1F90) into (address, port). The words of the address are in native byte order."""
     words, _, port = text.partition(":")
     raw = b"".join(struct.pack("=I", int(words[i : i + 8], 16)) for i in range(0, len(words), 8))
@@ -69,9 +69,9 @@ def _end(text: str) -> tuple[str, int]:
     return socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw), int(port, 16)
 
 
-def segment(source: Connection, macs: tuple[bytes, bytes], flags: int, number: int, acknowledged: int = 0) -> bytes:
+def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, number: int, acknowledged: int = 0) -> bytes:
     """Build a frame with an empty TCP segment from source.own to source.peer. `macs` is (source MAC, destination MAC)."""
-    own, peer = packed(source.own), packed(source.peer)
+    own, peer = pack_address(source.own), pack_address(source.peer)
     head = struct.pack(">HHIIBBH", source.own_port, source.peer_port, number, acknowledged, 5 << 4, flags, 0)
     if len(own) == 16:
         pseudo = own + peer + struct.pack(">II", 20, 6)
@@ -82,28 +82,28 @@ def segment(source: Connection, macs: tuple[bytes, bytes], flags: int, number: i
         network = network[:10] + checksum(network).to_bytes(2, "big") + network[12:]
     tail = struct.pack(">HH", 0, 0)
     head += (checksum(pseudo + head + tail) or 0xFFFF).to_bytes(2, "big") + b"\0\0"
-    return VNET + macs[1] + macs[0] + kind + network + head
+    return EMPTY_VNET_HEADER + macs[1] + macs[0] + kind + network + head
 
 
-class _Answer(NamedTuple):
+class _Segment(NamedTuple):
     """The fields that we need from a TCP segment; `number` is the sequence number."""
 
-    connection: Connection
+    connection: TcpConnection
     flags: int
     number: int
     acknowledged: int
 
 
-def read(data: bytes) -> _Answer | None:
+def parse_segment(data: bytes) -> _Segment | None:
     """Parse the TCP segment in a frame that begins with its packet socket header. Return None if there is none."""
-    frame = data[len(VNET) :]
-    source, destination = addresses(frame)
-    start = ETHERNET + (40 if len(source) == 16 else (frame[ETHERNET] & 15) * 4 if source else 0)
+    frame = data[len(EMPTY_VNET_HEADER) :]
+    source, destination = frame_addresses(frame)
+    start = ETHERNET_HEADER_SIZE + (40 if len(source) == 16 else (frame[ETHERNET_HEADER_SIZE] & 15) * 4 if source else 0)
     if not source or len(frame) < start + 20:
         return None
     own_port, peer_port, number, acknowledged = struct.unpack_from(">HHII", frame, start)
     own, peer = (socket.inet_ntop(socket.AF_INET6 if len(each) == 16 else socket.AF_INET, each) for each in (source, destination))
-    return _Answer(Connection(own, own_port, peer, peer_port), frame[start + 13], number, acknowledged)
+    return _Segment(TcpConnection(own, own_port, peer, peer_port), frame[start + 13], number, acknowledged)
 
 
 class Resets:
@@ -127,11 +127,11 @@ class Resets:
         known = {address: port for by_address in ports.values() for address, port in by_address.items()}
         all_connections = {each for found in before.values() for each in found}
         after = before
-        for _ in range(TRIES):  # on a busy connection, the sequence number may move on before the RST arrives
+        for _ in range(MAX_ATTEMPTS):  # on a busy connection, the sequence number may move on before the RST arrives
             left = {each for found in after.values() for each in found}
             if not left:
                 break
-            Rounds(left, known).run()
+            ResetExchange(left, known).run()
             after = self._wait_for_close(before, places, ports)
         results = []
         for (a, b), found in sorted(before.items()):
@@ -152,19 +152,19 @@ class Resets:
         }
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
-    def _connections_between(self, places: dict[str, Any], ports: dict[str, dict[str, Port]], a: str, b: str) -> set[Connection]:
+    def _connections_between(self, places: dict[str, Any], ports: dict[str, dict[str, Port]], a: str, b: str) -> set[TcpConnection]:
         """Return the connections between nodes a and b, as seen from a. Only addresses on our veth pairs count."""
         if not places[a]["netns"] or not places[b]["netns"]:
             return set()
-        theirs = {plain(address) for _, address in places[b]["addresses"]} & set(ports[b])
-        mine = {plain(address) for _, address in places[a]["addresses"]} & set(ports[a])
-        seen = {each for each in connections(places[a]["netns"]) if each.own in mine and each.peer in theirs}
-        from_peer = {each.flipped for each in connections(places[b]["netns"]) if each.own in theirs and each.peer in mine}
+        theirs = {normalize_address(address) for _, address in places[b]["addresses"]} & set(ports[b])
+        mine = {normalize_address(address) for _, address in places[a]["addresses"]} & set(ports[a])
+        seen = {each for each in established_connections(places[a]["netns"]) if each.own in mine and each.peer in theirs}
+        from_peer = {each.flipped for each in established_connections(places[b]["netns"]) if each.own in theirs and each.peer in mine}
         return seen | from_peer
 
-    def _wait_for_close(self, before: dict[Any, set[Connection]], places: dict[str, Any], ports: Any) -> dict[Any, set[Connection]]:
+    def _wait_for_close(self, before: dict[Any, set[TcpConnection]], places: dict[str, Any], ports: Any) -> dict[Any, set[TcpConnection]]:
         """Wait briefly for the connections to disappear, and return those that remain."""
-        deadline = time.monotonic() + ENDED_S
+        deadline = time.monotonic() + CLOSE_TIMEOUT_S
         while True:
             after = {pair: self._connections_between(places, ports, *pair) & found if found else set() for pair, found in before.items()}
             if time.monotonic() > deadline or not any(after.values()):
@@ -174,7 +174,7 @@ class Resets:
     def _connect_error(self, places: dict[str, Any], ports: Any, a: str, b: str) -> str:
         """Try a new connection from a to b. Return the error, or "" if it succeeds or cannot be tried."""
         shared = [
-            (plain(x), plain(y))
+            (normalize_address(x), normalize_address(y))
             for m, x in places[a]["addresses"]
             for n, y in places[b]["addresses"]
             if m == n and (":" in x) == (":" in y)
@@ -184,14 +184,14 @@ class Resets:
         if not usable:
             return ""
         family = socket.AF_INET6 if ":" in usable[0][0] else socket.AF_INET
-        with inside(places[b]["netns"]):
+        with in_netns(places[b]["netns"]):
             server = socket.socket(family, socket.SOCK_STREAM)
-        with inside(places[a]["netns"]):
+        with in_netns(places[a]["netns"]):
             client = socket.socket(family, socket.SOCK_STREAM)
         with server, client:
             server.bind((usable[0][1], 0))
             server.listen(1)
-            client.settimeout(FRESH_S)
+            client.settimeout(CONNECT_TIMEOUT_S)
             try:
                 client.connect(server.getsockname())
             except OSError as error:
@@ -200,12 +200,12 @@ class Resets:
         return ""
 
 
-class Rounds:
+class ResetExchange:
     """Queries each end of the connections for its next sequence number, and sends it an RST with that number."""
 
-    def __init__(self, wanted: Iterable[Connection], ports: dict[str, Port]) -> None:
+    def __init__(self, wanted: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
         self.ends = {each for connection in wanted for each in (connection, connection.flipped)}
-        self.resets_sent: dict[Connection, int] = {}  # end -> number of RSTs sent to it
+        self.resets_sent: dict[TcpConnection, int] = {}  # end -> number of RSTs sent to it
         self.ports = ports
 
     def run(self) -> None:
@@ -216,25 +216,25 @@ class Rounds:
         writers = {number: packet_socket(listen=False) for number in numbers}
         try:
             for number, reader in readers.items():
-                attach(reader, only_from_tcp(sorted({packed(end.own) for end in self.ends})))
-                bind_to(reader, number, ALL)
+                attach_filter(reader, tcp_source_filter(sorted({pack_address(end.own) for end in self.ends})))
+                bind_to(reader, number, ETH_P_ALL)
                 bind_to(writers[number], number, 0)
             for _ in range(ROUNDS):
                 unanswered = [end for end in self.ends if end not in self.resets_sent]
                 if not unanswered:
                     return
                 for end in unanswered:
-                    self._send(writers, end, segment(end.flipped, self._macs(end), SYN, 0))
+                    self._send(writers, end, build_segment(end.flipped, self._macs(end), SYN, 0))
                 self._listen(readers, writers, time.monotonic() + ROUND_S)
         finally:
             for each in (*readers.values(), *writers.values()):
                 each.close()
 
-    def _macs(self, end: Connection) -> tuple[bytes, bytes]:
+    def _macs(self, end: TcpConnection) -> tuple[bytes, bytes]:
         """Return (source MAC, destination MAC) for a frame to this end that appears to come from its peer."""
         return self.ports[end.peer].mac, self.ports[end.own].mac
 
-    def _send(self, writers: dict[int, socket.socket], end: Connection, frame: bytes) -> None:
+    def _send(self, writers: dict[int, socket.socket], end: TcpConnection, frame: bytes) -> None:
         with contextlib.suppress(OSError):  # a node that is gone has no connections
             writers[self.ports[end.own].number].send(frame)
 
@@ -247,8 +247,8 @@ class Rounds:
                 return
             for reader in ready:
                 with contextlib.suppress(OSError):
-                    seen = read(reader.recv(2048))
+                    seen = parse_segment(reader.recv(2048))
                     if seen is not None and seen.connection in self.ends and seen.flags & ACK and not seen.flags & (SYN | RST):
                         end = seen.connection
-                        self._send(writers, end, segment(end.flipped, self._macs(end), RST, seen.acknowledged))
+                        self._send(writers, end, build_segment(end.flipped, self._macs(end), RST, seen.acknowledged))
                         self.resets_sent[end] = self.resets_sent.get(end, 0) + 1

@@ -10,37 +10,37 @@ from __future__ import annotations
 
 import struct
 
-VNET = 10  # size of that header
-BARE = bytes(VNET)  # a header that requests neither a checksum nor segmentation
+VNET_HEADER_SIZE = 10  # size of that header
+EMPTY_HEADER = bytes(VNET_HEADER_SIZE)  # a header that requests neither a checksum nor segmentation
 NEEDS_CHECKSUM = 1
 TCP4, TCP6, UDP = 1, 4, 5
-ETHERNET = 14
+ETHERNET_HEADER_SIZE = 14
 FIN_PSH, CWR = 0x09, 0x80
 
 
-def add_up(data: bytes) -> int:
+def ones_complement_sum(data: bytes) -> int:
     """Return the one's complement sum of the 16-bit words (RFC 1071). It is computed as a remainder, since 2^16 = 1 mod (2^16 - 1)."""
     return int.from_bytes(data + b"\0" if len(data) & 1 else data, "big") % 0xFFFF
 
 
 def checksum(data: bytes) -> int:
     """Return the Internet checksum of the data."""
-    return 0xFFFF - (add_up(data) or 0xFFFF)
+    return 0xFFFF - (ones_complement_sum(data) or 0xFFFF)
 
 
-def on_the_wire(data: bytes) -> list[bytes]:
+def to_wire_frames(data: bytes) -> list[bytes]:
     """Split a packet socket's (header, frame) into network frames with checksums. Unknown segmentation types are returned unchanged."""
     flags, kind, _, size, start, offset = struct.unpack_from("=BBHHHH", data)
-    frame, kind = data[VNET:], kind & 0x7F
+    frame, kind = data[VNET_HEADER_SIZE:], kind & 0x7F
     if kind in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and size:
-        return [BARE + part for part in _segments(frame, kind, size, start)]
+        return [EMPTY_HEADER + part for part in _segments(frame, kind, size, start)]
     if kind:
         return [data]
     if flags & NEEDS_CHECKSUM:
         at = start + offset
         value = checksum(frame[start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
         frame = frame[:at] + value.to_bytes(2, "big") + frame[at + 2 :]
-    return [BARE + frame]
+    return [EMPTY_HEADER + frame]
 
 
 def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
@@ -60,35 +60,35 @@ def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
             if at:
                 header[13] &= ~CWR & 0xFF
             header[16:18] = b"\0\0"
-        headers = _network(network, number, length + len(piece))
+        headers = _network_headers(network, number, length + len(piece))
         field = 6 if kind == UDP else 16
-        value = checksum(_pseudo(headers, length + len(piece), 17 if kind == UDP else 6) + bytes(header) + piece) or 0xFFFF
+        value = checksum(_pseudo_header(headers, length + len(piece), 17 if kind == UDP else 6) + bytes(header) + piece) or 0xFFFF
         header[field : field + 2] = value.to_bytes(2, "big")
         parts.append(headers + bytes(header) + piece)
     return parts
 
 
-def _network(network: bytes, number: int, length: int) -> bytes:
+def _network_headers(network: bytes, number: int, length: int) -> bytes:
     """Return the Ethernet and IP headers for the segment with this number, which carries `length` bytes."""
     headers = bytearray(network)
-    if headers[ETHERNET] >> 4 == 6:
-        headers[18:20] = (len(headers) - ETHERNET - 40 + length).to_bytes(2, "big")
+    if headers[ETHERNET_HEADER_SIZE] >> 4 == 6:
+        headers[18:20] = (len(headers) - ETHERNET_HEADER_SIZE - 40 + length).to_bytes(2, "big")
         return bytes(headers)
-    headers[16:18] = (len(headers) - ETHERNET + length).to_bytes(2, "big")
+    headers[16:18] = (len(headers) - ETHERNET_HEADER_SIZE + length).to_bytes(2, "big")
     headers[18:20] = ((int.from_bytes(headers[18:20], "big") + number) & 0xFFFF).to_bytes(2, "big")
     headers[24:26] = b"\0\0"
-    headers[24:26] = checksum(bytes(headers[ETHERNET:])).to_bytes(2, "big")
+    headers[24:26] = checksum(bytes(headers[ETHERNET_HEADER_SIZE:])).to_bytes(2, "big")
     return bytes(headers)
 
 
-def _pseudo(network: bytes, length: int, protocol: int) -> bytes:
+def _pseudo_header(network: bytes, length: int, protocol: int) -> bytes:
     """Return the pseudo-header for a TCP or UDP checksum: addresses, protocol and length."""
-    if network[ETHERNET] >> 4 == 6:
+    if network[ETHERNET_HEADER_SIZE] >> 4 == 6:
         return network[22:54] + length.to_bytes(4, "big") + protocol.to_bytes(4, "big")
     return network[26:34] + bytes((0, protocol)) + length.to_bytes(2, "big")
 
 
-def addresses(frame: bytes) -> tuple[bytes, bytes]:
+def frame_addresses(frame: bytes) -> tuple[bytes, bytes]:
     """Return a frame's source and destination IP addresses as raw bytes, or empty bytes if it is not IP."""
     kind = frame[12:14]
     if kind == b"\x08\x00":

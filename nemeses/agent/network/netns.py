@@ -16,7 +16,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 @contextlib.contextmanager
-def inside(path: str) -> Iterator[None]:
+def in_netns(path: str) -> Iterator[None]:
     """Run a block in the network namespace at `path`; "" means our own. Raise OSError if it cannot be entered."""
     if not path:
         yield

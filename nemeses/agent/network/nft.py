@@ -9,11 +9,11 @@ import ipaddress
 import shutil
 import subprocess
 
-from ..busy import stretch
+from ..busy import scale_timeout
 from ..errors import Refused
 
 AddressPair = tuple[str, str]
-NFT_LIMIT_S = 5.0
+NFT_TIMEOUT_S = 5.0
 
 
 class NftError(Refused):
@@ -24,7 +24,7 @@ class NftMissing(NftError):
     """The nft program is not installed."""
 
 
-def _program() -> str:
+def _find_nft() -> str:
     found = shutil.which("nft") or shutil.which("nft", path="/usr/sbin:/sbin:/usr/local/sbin")
     if found is None:
         raise NftMissing("the program nft is not there")
@@ -34,20 +34,20 @@ def _program() -> str:
 def run_nft(arguments: list[str], text: str = "") -> str:
     """Run nft with `text` on stdin and return its output. Raise NftError on failure."""
     try:
-        done = subprocess.run([_program(), *arguments], input=text, capture_output=True, text=True, timeout=stretch(NFT_LIMIT_S))
+        done = subprocess.run([_find_nft(), *arguments], input=text, capture_output=True, text=True, timeout=scale_timeout(NFT_TIMEOUT_S))
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NftError(f"nft: {error}") from None
     if done.returncode != 0:
-        raise NftError(f"nft: {_reason(done.stderr)}")
+        raise NftError(f"nft: {_first_error(done.stderr)}")
     return done.stdout
 
 
-def _reason(stderr: str) -> str:
+def _first_error(stderr: str) -> str:
     """Return only the first error message. The others follow from it, and the quoted lines are just our own input."""
     first = stderr.partition("Error: ")[2] or stderr
     return " ".join(first.partition("\n")[0].split())[:300]
 
 
-def plain(address: str) -> str:
+def normalize_address(address: str) -> str:
     """Return an IP address in canonical form, without a zone or prefix length."""
     return str(ipaddress.ip_address(address.partition("%")[0].partition("/")[0]))

@@ -13,12 +13,12 @@ import struct
 
 SOL_PACKET, VNET_HDR, QDISC_BYPASS, IGNORE_OUTGOING = 263, 15, 20, 23
 RCVBUF_FORCE, ATTACH_FILTER = 33, 26
-ALL, IP4, IP6 = 0x0003, 0x0800, 0x86DD
+ETH_P_ALL, IP4, IP6 = 0x0003, 0x0800, 0x86DD
 BUFFER_BYTES = 16 << 20
-MARK, PASS = 36, 0x5B  # no run intercepts packets with this mark; other software does not use its bits for routing
+SO_MARK, BYPASS_MARK = 36, 0x5B  # no run intercepts packets with this mark; other software does not use its bits for routing
 
 
-def packed(address: str) -> bytes:
+def pack_address(address: str) -> bytes:
     """Return an IP address as raw bytes."""
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
@@ -37,7 +37,7 @@ def packet_socket(listen: bool, outgoing: bool = False) -> socket.socket:
             sock.setsockopt(SOL_PACKET, IGNORE_OUTGOING, not outgoing)
     else:
         sock.setsockopt(SOL_PACKET, QDISC_BYPASS, 1)  # skip the port's queues and filters, so that no frame is intercepted twice
-        sock.setsockopt(socket.SOL_SOCKET, MARK, PASS)  # for nft's egress hook, which is not skipped
+        sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # for nft's egress hook, which is not skipped
     return sock
 
 
@@ -46,7 +46,7 @@ def bind_to(made: socket.socket, index: int, protocol: int) -> None:
     made.bind((socket.if_indextoname(index), protocol))
 
 
-def only_to(destinations: list[bytes]) -> bytes:
+def destination_filter(destinations: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts frames to these addresses. IPv6 is matched by the last four bytes only."""
     ipv4_words, ipv6_words = ([word[-4:] for word in destinations if len(word) == size] for size in (4, 16))
     load_half, load, equal, ret = 0x28, 0x20, 0x15, 0x06
@@ -60,7 +60,7 @@ def only_to(destinations: list[bytes]) -> bytes:
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 
-def only_from_tcp(sources: list[bytes]) -> bytes:
+def tcp_source_filter(sources: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts TCP from these addresses. IPv6 is matched by the last four bytes only."""
     ipv4_words, ipv6_words = ([word[-4:] for word in sources if len(word) == size] for size in (4, 16))
     load_half, load_byte, load, equal, ret = 0x28, 0x30, 0x20, 0x15, 0x06
@@ -86,7 +86,7 @@ def only_from_tcp(sources: list[bytes]) -> bytes:
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
 
-def attach(made: socket.socket, program: bytes) -> None:
+def attach_filter(made: socket.socket, program: bytes) -> None:
     """Attach a BPF program, so that the socket receives only the frames that it accepts."""
     buffer = ctypes.create_string_buffer(program, len(program))
     made.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(buffer)))

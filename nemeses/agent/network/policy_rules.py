@@ -13,8 +13,8 @@ import struct
 import sys
 from typing import NamedTuple
 
-from .nft import plain
-from .ports import dump
+from .nft import normalize_address
+from .ports import netlink_dump
 
 NEWRULE, DELRULE, GETRULE = 32, 33, 34
 REQUEST, ACK, EXCLUSIVE, CREATE = 0x1, 0x4, 0x200, 0x400
@@ -33,12 +33,12 @@ class Rule(NamedTuple):
     table: int
 
 
-def listed() -> list[Rule]:
+def list_rules() -> list[Rule]:
     """Return the IP rules of the current network namespace. Raise OSError on failure."""
     found = []
-    for header, attrs in dump(GETRULE, bytes(12)):
+    for header, attrs in netlink_dump(GETRULE, bytes(12)):
         if header[0] in (socket.AF_INET, socket.AF_INET6):
-            source = plain(socket.inet_ntop(header[0], attrs[SOURCE])) if SOURCE in attrs else ""
+            source = normalize_address(socket.inet_ntop(header[0], attrs[SOURCE])) if SOURCE in attrs else ""
             found.append(Rule(header[0], int.from_bytes(attrs.get(PRIORITY, b""), sys.byteorder), header[7], source, header[4]))
     return found
 

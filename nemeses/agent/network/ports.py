@@ -12,14 +12,14 @@ import socket
 import struct
 from typing import NamedTuple
 
-from .netns import inside
-from .nft import plain
+from .netns import in_netns
+from .nft import normalize_address
 
 GET_LINK, GET_ADDRESS, DONE, ERROR = 18, 22, 3, 2
 DUMP = 0x301  # REQUEST | ROOT | MATCH
 IFLA_ADDRESS, IFLA_NAME, IFLA_LINK = 1, 3, 5
 IFA_ADDRESS, IFA_LOCAL = 1, 2
-ANSWER_BYTES = 1 << 18
+MAX_REPLY_BYTES = 1 << 18
 
 
 class Port(NamedTuple):
@@ -38,7 +38,7 @@ class Interface(NamedTuple):
     mac: bytes
 
 
-def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
+def netlink_dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
     """Send a netlink dump request with the header `asked`, and return (header, attributes) for each object. Raise OSError on failure."""
     header = len(asked)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
@@ -46,7 +46,7 @@ def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
         netlink.send(struct.pack("=IHHII", 16 + header, kind, DUMP, 1, 0) + asked)
         found: list[tuple[bytes, dict[int, bytes]]] = []
         while True:
-            data = netlink.recv(ANSWER_BYTES)
+            data = netlink.recv(MAX_REPLY_BYTES)
             while len(data) >= 16:
                 length, message_type = struct.unpack_from("=IH", data)
                 if message_type == DONE:
@@ -55,11 +55,11 @@ def dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
                     code = -struct.unpack_from("=i", data, 16)[0]
                     raise OSError(code, os.strerror(code))
                 body = data[16:length]
-                found.append((body[:header], attributes(body[header:])))
+                found.append((body[:header], parse_attributes(body[header:])))
                 data = data[(length + 3) & ~3 :]
 
 
-def attributes(data: bytes) -> dict[int, bytes]:
+def parse_attributes(data: bytes) -> dict[int, bytes]:
     """Parse netlink attributes into a dict by type."""
     found = {}
     while len(data) >= 4:
@@ -69,33 +69,33 @@ def attributes(data: bytes) -> dict[int, bytes]:
     return found
 
 
-def interfaces() -> dict[int, Interface]:
+def list_interfaces() -> dict[int, Interface]:
     """Return the interfaces of the current network namespace, by index."""
     found = {}
-    for fixed, attrs in dump(GET_LINK, bytes(16)):
+    for fixed, attrs in netlink_dump(GET_LINK, bytes(16)):
         (index,) = struct.unpack_from("=i", fixed, 4)
         peer = struct.unpack("=I", attrs[IFLA_LINK])[0] if IFLA_LINK in attrs else 0
         found[index] = Interface(attrs[IFLA_NAME].rstrip(b"\0").decode(), peer, attrs.get(IFLA_ADDRESS, b""))
     return found
 
 
-def addresses() -> set[str]:
+def list_addresses() -> set[str]:
     """Return all IP addresses in the current network namespace. Raise OSError on failure."""
-    return {address for _, attrs in dump(GET_ADDRESS, bytes(8)) if (address := _address(attrs))}
+    return {address for _, attrs in netlink_dump(GET_ADDRESS, bytes(8)) if (address := _address(attrs))}
 
 
 def _address(attrs: dict[int, bytes]) -> str:
     raw = attrs.get(IFA_LOCAL) or attrs.get(IFA_ADDRESS)
-    return plain(socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw)) if raw else ""
+    return normalize_address(socket.inet_ntop(socket.AF_INET6 if len(raw) == 16 else socket.AF_INET, raw)) if raw else ""
 
 
 def ports_of(netns: str) -> dict[str, Port]:
     """Return address -> port for the node with this namespace. Addresses that are not on a veth are omitted."""
     if not netns:
         return {}
-    outer = interfaces()
-    with inside(netns):
-        inner, address_entries = interfaces(), dump(GET_ADDRESS, bytes(8))
+    outer = list_interfaces()
+    with in_netns(netns):
+        inner, address_entries = list_interfaces(), netlink_dump(GET_ADDRESS, bytes(8))
     found = {}
     for fixed, attrs in address_entries:
         (index,) = struct.unpack_from("=I", fixed, 4)
@@ -106,6 +106,6 @@ def ports_of(netns: str) -> dict[str, Port]:
     return found
 
 
-def no_port(address: str) -> OSError:
+def no_port_error(address: str) -> OSError:
     """Return the error for an address that no veth leads to."""
     return OSError(errno.ENODEV, f"no veth on this side leads to {address}")

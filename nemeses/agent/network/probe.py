@@ -14,15 +14,15 @@ import time
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from ..busy import stretch
-from .netns import inside
+from ..busy import scale_timeout
+from .netns import in_netns
 
-ARRIVE_S = 0.15  # the first packet may wait for address resolution
-ABSENT_S = 0.08
+ARRIVAL_TIMEOUT_S = 0.15  # the first packet may wait for address resolution
+ABSENCE_WAIT_S = 0.08
 ROUNDS = 4  # probes per path, spread over the wait
 
 
-class Path(NamedTuple):
+class ProbePath(NamedTuple):
     """A directed path from an address in one network namespace to an address in another."""
 
     source: str
@@ -31,12 +31,12 @@ class Path(NamedTuple):
     destination_netns: str
 
 
-class Tried(NamedTuple):
+class ProbeResult(NamedTuple):
     """The paths on which probes arrived, the number sent on each path, and why some paths could not be tried."""
 
-    arrived: set[Path]
-    sent: dict[Path, int]
-    failed: dict[Path, str]
+    arrived: set[ProbePath]
+    sent: dict[ProbePath, int]
+    failed: dict[ProbePath, str]
 
 
 def can_probe(address: str) -> bool:
@@ -44,10 +44,10 @@ def can_probe(address: str) -> bool:
     return not address.lower().startswith("fe80")
 
 
-def probe(paths: Iterable[Path], expect_arrival: bool) -> Tried:
+def probe(paths: Iterable[ProbePath], expect_arrival: bool) -> ProbeResult:
     """Probe all paths at once. Wait up to ARRIVAL_TIMEOUT_S if the probes are expected to arrive, otherwise ABSENCE_WAIT_S."""
     wanted = list(dict.fromkeys(paths))
-    result = Tried(set(), {}, {})
+    result = ProbeResult(set(), {}, {})
     sockets: dict[tuple[str, str], socket.socket] = {}
     try:
         for path in wanted:
@@ -66,7 +66,7 @@ def probe(paths: Iterable[Path], expect_arrival: bool) -> Tried:
 def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: str) -> None:
     if (netns, address) in sockets:
         return
-    with inside(netns):
+    with in_netns(netns):
         sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setblocking(False)
@@ -77,10 +77,10 @@ def _open(sockets: dict[tuple[str, str], socket.socket], netns: str, address: st
     sockets[netns, address] = sock
 
 
-def _exchange(paths: list[Path], sockets: dict[tuple[str, str], socket.socket], result: Tried, expect_arrival: bool) -> None:
+def _exchange(paths: list[ProbePath], sockets: dict[tuple[str, str], socket.socket], result: ProbeResult, expect_arrival: bool) -> None:
     """Send the probes and collect them. Each carries its path's index, and a nonce that distinguishes it from earlier calls' probes."""
     nonce = os.urandom(8)
-    limit = stretch(ARRIVE_S) if expect_arrival else ABSENT_S
+    limit = scale_timeout(ARRIVAL_TIMEOUT_S) if expect_arrival else ABSENCE_WAIT_S
     listening = {sockets[path.destination_netns, path.destination] for path in paths}
     start = time.monotonic()
     for number in range(ROUNDS):
@@ -98,7 +98,7 @@ def _exchange(paths: list[Path], sockets: dict[tuple[str, str], socket.socket], 
             return
 
 
-def _listen(paths: list[Path], listening: set[socket.socket], nonce: bytes, result: Tried, until: float) -> None:
+def _listen(paths: list[ProbePath], listening: set[socket.socket], nonce: bytes, result: ProbeResult, until: float) -> None:
     """Collect probes until the deadline. Read waiting ones even after it, because on a busy machine it may pass before the first read."""
     while len(result.arrived) < len(paths) and (readable := select.select(list(listening), [], [], max(0.0, until - time.monotonic()))[0]):
         for ready in readable:

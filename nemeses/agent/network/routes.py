@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import NamedTuple
 
-from .ports import ANSWER_BYTES, GET_LINK, IFLA_NAME, attributes, dump
+from .ports import MAX_REPLY_BYTES, GET_LINK, IFLA_NAME, parse_attributes, netlink_dump
 
 GET_ROUTE, REQUEST, ERROR = 26, 0x1, 2
 DESTINATION, SOURCE, OUT = 1, 2, 4
@@ -38,12 +38,12 @@ def route_to(address: str, source: str = "") -> Route:
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
         netlink.settimeout(2.0)
         netlink.send(struct.pack("=IHHII", 16 + len(body), GET_ROUTE, REQUEST, 1, 0) + body)
-        answer = netlink.recv(ANSWER_BYTES)
+        answer = netlink.recv(MAX_REPLY_BYTES)
     (message_type,) = struct.unpack_from("=H", answer, 4)
     if message_type == ERROR:
         code = -struct.unpack_from("=i", answer, 16)[0]
         raise OSError(code, f"no route to {address}: {os.strerror(code)}")
-    kind, found = answer[16 + 7], attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
+    kind, found = answer[16 + 7], parse_attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
     (number,) = struct.unpack("=I", found[OUT])
     name, ethernet = _interface(number)
     return Route(name, number, ethernet, kind == LOCAL)
@@ -51,7 +51,7 @@ def route_to(address: str, source: str = "") -> Route:
 
 def _interface(number: int) -> tuple[str, bool]:
     """Return an interface's name, and whether it is Ethernet."""
-    for fixed, attrs in dump(GET_LINK, bytes(16)):
+    for fixed, attrs in netlink_dump(GET_LINK, bytes(16)):
         kind, index = struct.unpack_from("=Hi", fixed, 2)
         if index == number:
             return attrs[IFLA_NAME].rstrip(b"\0").decode(), kind == ETHERNET

@@ -13,20 +13,20 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
-from ..busy import stretch
-from ..undo.kinds import Entry, register
+from ..busy import scale_timeout
+from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
-from .own_child import child
-from .process import Process, halted, members, stopped, unread_bytes
-from .values import ProcessValue, process_at, where_of
+from .trial_child import sleeping_child
+from .process import Process, is_stopped_by_signal, node_processes, is_stopped, unread_bytes
+from .values import ProcessValue, process_from_key, process_key
 
-STOP_LIMIT_S = 2.0
-GO_LIMIT_S = 1.0
-LOOK_EVERY_S = 0.002
-TURNS_END_S = 0.3  # long enough for several sweeps of another agent
+STOP_TIMEOUT_S = 2.0
+CONTINUE_TIMEOUT_S = 1.0
+POLL_INTERVAL_S = 0.002
+FOREIGN_THROTTLE_WAIT_S = 0.3  # long enough for several sweeps of another agent
 
 
-class Stop(ProcessValue):
+class StoppedState(ProcessValue):
     """Whether a process is stopped by a signal, as a claimable value. One that was stopped before the first claim stays stopped."""
 
     name = "stop"
@@ -34,11 +34,11 @@ class Stop(ProcessValue):
 
     def read(self, where: str) -> Any:
         """Return True if all of the process's threads are stopped by a signal."""
-        return halted(process_at(where).pid)
+        return is_stopped_by_signal(process_from_key(where).pid)
 
     def write(self, where: str, value: Any) -> None:
         """Stop or continue the process."""
-        os.kill(process_at(where).pid, signal.SIGSTOP if value else signal.SIGCONT)
+        os.kill(process_from_key(where).pid, signal.SIGSTOP if value else signal.SIGCONT)
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return True: the process is stopped while anyone claims it."""
@@ -53,7 +53,7 @@ class Stop(ProcessValue):
         return {}
 
 
-register(Stop())
+register_kind(StoppedState())
 
 
 class Pause(NamedTuple):
@@ -78,16 +78,16 @@ class Pauses:
         paused: dict[str, set[Process]] = {node: set() for node in places}
         self._faults[token] = Pause(paused, start, {})
         running, min_wait_s = True, 0.0
-        while (running or time.monotonic() - start < min_wait_s) and time.monotonic() - start < stretch(STOP_LIMIT_S):
+        while (running or time.monotonic() - start < min_wait_s) and time.monotonic() - start < scale_timeout(STOP_TIMEOUT_S):
             running = False
             for node, place in places.items():
-                found = members(place["pids"], place["netns"])
-                running = running or any(process not in paused[node] or not stopped(process.pid) for process in found)
+                found = node_processes(place["pids"], place["netns"])
+                running = running or any(process not in paused[node] or not is_stopped(process.pid) for process in found)
                 self._stop(found, paused[node])  # a process may have forked meanwhile; the next pass finds the child
-                if any(self._claims.other_claimants("turns", where_of(process)) for process in found):
-                    min_wait_s = TURNS_END_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
+                if any(self._claims.other_claimants("turns", process_key(process)) for process in found):
+                    min_wait_s = FOREIGN_THROTTLE_WAIT_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
             if running:
-                time.sleep(LOOK_EVERY_S)
+                time.sleep(POLL_INTERVAL_S)
         results = {node: self._verify(node, processes) for node, processes in paused.items()}
         reasons = [each["why"] for each in results.values() if each.get("why")]
         evidence = {
@@ -101,17 +101,17 @@ class Pauses:
     def _stop(self, processes: list[Process], paused: set[Process]) -> None:
         for process in processes:
             self.exempt(process, True)
-        self._claims.acquire("stop", {where_of(process): 1 for process in processes})
+        self._claims.acquire("stop", {process_key(process): 1 for process in processes})
         paused.update(processes)
 
     def _verify(self, node: str, processes: set[Process]) -> dict[str, Any]:
         alive = sorted(process.pid for process in processes if process.is_alive())
         if not alive:
             return {"pids": [], "in_place": False, "why": f"{node} has no process to stop: its service is down"}
-        still_running = [pid for pid in alive if not stopped(pid)]
+        still_running = [pid for pid in alive if not is_stopped(pid)]
         proof: dict[str, Any] = {"pids": alive, "in_place": not still_running}
         return (
-            {**proof, "why": f"{node}: process {still_running[0]} still runs after {stretch(STOP_LIMIT_S):g} s of SIGSTOP"}
+            {**proof, "why": f"{node}: process {still_running[0]} still runs after {scale_timeout(STOP_TIMEOUT_S):g} s of SIGSTOP"}
             if still_running
             else proof
         )
@@ -146,14 +146,14 @@ class Pauses:
 
     def _continue(self, nodes: dict[str, set[Process]]) -> tuple[list[str], dict[str, str]]:
         """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
-        by_key = {where_of(process): (node, process) for node, processes in nodes.items() for process in processes}
+        by_key = {process_key(process): (node, process) for node, processes in nodes.items() for process in processes}
         ended = self._claims.release("stop", by_key)
         resumed = {where: by_key[where][1] for where, each in ended.items() if each.value is False and not each.why}
-        deadline = time.monotonic() + stretch(GO_LIMIT_S)
+        deadline = time.monotonic() + scale_timeout(CONTINUE_TIMEOUT_S)
         while (
-            still_stopped := [where for where, process in resumed.items() if process.is_alive() and stopped(process.pid)]
+            still_stopped := [where for where, process in resumed.items() if process.is_alive() and is_stopped(process.pid)]
         ) and time.monotonic() < deadline:
-            time.sleep(LOOK_EVERY_S)
+            time.sleep(POLL_INTERVAL_S)
         for _, process in by_key.values():
             self.exempt(process, False)
         # Another harness may have stopped a process again just now.
@@ -174,7 +174,7 @@ class Pauses:
                 paused = pause.nodes[node]
                 if all(process.is_alive() for process in paused):
                     continue  # extra processes, such as a health check, do not mean a restart
-                if any(process not in paused for process in members(places[node]["pids"], places[node]["netns"])):
+                if any(process not in paused for process in node_processes(places[node]["pids"], places[node]["netns"])):
                     pause.broken[node] = f"{node} was started again during the pause, and ran"
 
     def tick(self) -> None:
@@ -184,7 +184,7 @@ class Pauses:
 
     def _check_still_stopped(self, pause: Pause) -> None:
         for node, processes in pause.nodes.items():
-            if any(process.is_alive() and not stopped(process.pid) for process in processes):
+            if any(process.is_alive() and not is_stopped(process.pid) for process in processes):
                 pause.broken.setdefault(node, f"{node} was continued by somebody else before the end of the pause")
 
     @property
@@ -194,15 +194,15 @@ class Pauses:
 
     def describe_active(self) -> list[str]:
         """Return a description of each process that this run keeps stopped."""
-        return [f"process {process_at(where).pid} is stopped" for _, where, _ in self._claims.own_claims("stop")]
+        return [f"process {process_from_key(where).pid} is stopped" for _, where, _ in self._claims.own_claims("stop")]
 
 
 def pause_mechanism() -> dict[str, Any]:
     """Check that SIGSTOP stops a child process, and return the result."""
-    with child() as pid:
+    with sleeping_child() as pid:
         os.kill(pid, signal.SIGSTOP)
-        deadline = time.monotonic() + stretch(GO_LIMIT_S)
-        while not stopped(pid):
+        deadline = time.monotonic() + scale_timeout(CONTINUE_TIMEOUT_S)
+        while not is_stopped(pid):
             if time.monotonic() > deadline:
                 return {"name": "SIGSTOP", "works": False, "why": "a process still runs after SIGSTOP", "mend": ""}
             time.sleep(0.001)

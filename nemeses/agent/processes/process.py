@@ -12,8 +12,8 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 PF_EXITING = 0x4  # include/linux/sched.h
-OURS = "splitbrain_"  # prefix of our control groups' names
-MOVED = frozenset({OURS})
+CGROUP_PREFIX = "splitbrain_"  # prefix of our control groups' names
+MOVED = frozenset({CGROUP_PREFIX})
 
 
 class Process(NamedTuple):
@@ -24,12 +24,12 @@ class Process(NamedTuple):
 
     def is_alive(self) -> bool:
         """Return True if this process exists and is not a zombie."""
-        found = stat(self.pid)
+        found = read_stat(self.pid)
         return found is not None and found.started == self.started and found.state not in "ZX"
 
     def is_dying(self) -> bool:
         """Return True if the process has been killed or is exiting, but still exists. Exiting needs a CPU, so it can take a while."""
-        found = stat(self.pid)
+        found = read_stat(self.pid)
         if found is None or not self.is_alive():
             return False
         try:
@@ -49,7 +49,7 @@ class Stat(NamedTuple):
     flags: int
 
 
-def stat(pid: int, tid: int | None = None) -> Stat | None:
+def read_stat(pid: int, tid: int | None = None) -> Stat | None:
     """Return the status of a process or thread, or None if it is gone."""
     path = f"/proc/{pid}/stat" if tid is None else f"/proc/{pid}/task/{tid}/stat"
     try:
@@ -60,28 +60,28 @@ def stat(pid: int, tid: int | None = None) -> Stat | None:
     return Stat(fields[0].decode(), int(fields[1]), int(fields[19]), int(fields[6]))
 
 
-def identify(pid: int) -> Process | None:
+def identify_process(pid: int) -> Process | None:
     """Return the live process that currently has this pid, or None."""
-    found = stat(pid)
+    found = read_stat(pid)
     return None if found is None or found.state in "ZX" else Process(pid, found.started)
 
 
-def stopped(pid: int) -> bool:
+def is_stopped(pid: int) -> bool:
     """Return True if every thread of the process is stopped (by a signal or a tracer) or dead, or the process is gone."""
-    return _all_in(pid, "TtZX")
+    return _all_threads_in(pid, "TtZX")
 
 
-def halted(pid: int) -> bool:
+def is_stopped_by_signal(pid: int) -> bool:
     """Like `is_stopped`, but ignore stops by a tracer, which last only a moment (while a clock is patched, for example)."""
-    return _all_in(pid, "TZX")
+    return _all_threads_in(pid, "TZX")
 
 
-def _all_in(pid: int, allowed_states: str) -> bool:
+def _all_threads_in(pid: int, allowed_states: str) -> bool:
     try:
         threads = os.listdir(f"/proc/{pid}/task")
     except (FileNotFoundError, ProcessLookupError):
         return True
-    states = (stat(pid, int(tid)) for tid in threads)
+    states = (read_stat(pid, int(tid)) for tid in threads)
     return all(state is None or state.state in allowed_states for state in states)
 
 
@@ -106,14 +106,14 @@ def all_pids() -> list[int]:
     return [int(name) for name in os.listdir("/proc") if name.isdigit()]
 
 
-def members(seeds: Iterable[int], netns: str) -> list[Process]:
+def node_processes(seeds: Iterable[int], netns: str) -> list[Process]:
     """Return all live processes of a node, given some of its pids (`seeds`) and its network namespace.
 
     These are the seeds and the processes that share their network namespace and, if they have their own, their pid namespace. Another
     container that has joined both namespaces is told apart by its control group. A node without its own network namespace (relay mode)
     consists of the seeds and their descendants. The agent and its watchdog are never included.
     """
-    seeds = [pid for pid in seeds if stat(pid) is not None]
+    seeds = [pid for pid in seeds if read_stat(pid) is not None]
     excluded = {os.getpid(), os.getppid()}
     network = netns_of_path(netns)
     if network and network != namespace(os.getpid(), "net"):
@@ -124,30 +124,30 @@ def members(seeds: Iterable[int], netns: str) -> list[Process]:
             for pid in all_pids()
             if namespace(pid, "net") == network and (not pid_namespaces or namespace(pid, "pid") in pid_namespaces)
         }
-        pids = _own(pids, seeds)
+        pids = _filter_by_cgroup(pids, seeds)
     else:
         pids = descendants(seeds)
-    found = (identify(pid) for pid in sorted((pids | set(seeds)) - excluded))
+    found = (identify_process(pid) for pid in sorted((pids | set(seeds)) - excluded))
     return [process for process in found if process is not None]
 
 
-def _own(pids: set[int], seeds: list[int]) -> set[int]:
+def _filter_by_cgroup(pids: set[int], seeds: list[int]) -> set[int]:
     """Return the pids that are in the seeds' control groups or descend from the seeds, or all if a limit has moved the seeds."""
-    seed_groups = {_group(pid) for pid in seeds}
+    seed_groups = {_cgroups_of(pid) for pid in seeds}
     if not seed_groups or MOVED in seed_groups:
         return pids
-    outsiders = {pid for pid in pids.difference(seeds) if _group(pid) not in (MOVED, *seed_groups)}
+    outsiders = {pid for pid in pids.difference(seeds) if _cgroups_of(pid) not in (MOVED, *seed_groups)}
     return pids - (outsiders - descendants(seeds)) if outsiders else pids
 
 
-def _group(pid: int) -> frozenset[str]:
+def _cgroups_of(pid: int) -> frozenset[str]:
     """Return a process's control groups, except the v1 groups that our limits use, or MOVED if a limit has moved it in v2."""
     try:
         with open(f"/proc/{pid}/cgroup") as file:
             lines = [line.strip().split(":", 2) for line in file]
     except OSError:
         return frozenset()
-    if any(number == "0" and os.path.basename(path).startswith(OURS) for number, _, path in lines):
+    if any(number == "0" and os.path.basename(path).startswith(CGROUP_PREFIX) for number, _, path in lines):
         return MOVED
     return frozenset(path for _, kinds, path in lines if not {"cpu", "memory", "blkio"} & set(kinds.split(",")))
 
@@ -159,7 +159,7 @@ def descendants(seeds: Iterable[int]) -> set[int]:
         return set()
     children: dict[int, list[int]] = {}
     for pid in all_pids():
-        found = stat(pid)
+        found = read_stat(pid)
         if found is not None:
             children.setdefault(found.parent, []).append(pid)
     pending, result = list(wanted), set()

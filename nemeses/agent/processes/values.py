@@ -11,57 +11,57 @@ import os
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ..errors import describe
-from ..undo.kinds import GONE, Entry, Kind
-from .process import Process, all_pids, descendants, identify, namespace, stat
+from ..errors import format_error
+from ..undo.kinds import GONE_ERRORS, Entry, ValueKind
+from .process import Process, all_pids, descendants, identify_process, namespace, read_stat
 
 
-def where_of(process: Process) -> str:
+def process_key(process: Process) -> str:
     """Return the claim key of a process: its pid and start time."""
     return f"{process.pid}:{process.started}"
 
 
-def process_at(where: str) -> Process:
+def process_from_key(where: str) -> Process:
     """Return the process with this claim key. Raise ProcessLookupError if it has exited."""
     pid, started = where.split(":")
     process = Process(int(pid), int(started))
-    if identify(process.pid) != process:
+    if identify_process(process.pid) != process:
         raise ProcessLookupError(3, f"process {pid} has ended")
     return process
 
 
-class ProcessValue(Kind):
+class ProcessValue(ValueKind):
     """A kind of claimable value that each process has."""
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
         """Return the parent's original if the process inherited a value that we set, otherwise its current value."""
         source_entry = self._inherited_from(
-            process_at(where), now, {key.partition(" ")[2]: entries[key] for key in entries if key.startswith(f"{self.name} ")}
+            process_from_key(where), now, {key.partition(" ")[2]: entries[key] for key in entries if key.startswith(f"{self.name} ")}
         )
         return now if source_entry is None else source_entry["was"]
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
         """Restore unclaimed processes that inherited one of the `ended` values. Return the reasons for failures, by key."""
         reasons = {}
-        for process in relatives(ended):
-            where = where_of(process)
+        for process in possible_heirs(ended):
+            where = process_key(process)
             if where in ended or f"{self.name} {where}" in entries:
                 continue
             try:
                 source_entry = self._inherited_from(process, self.read(where), ended)
                 if source_entry is not None:
                     self.write(where, source_entry["was"])
-            except GONE:
+            except GONE_ERRORS:
                 continue
             except Exception as error:
-                reasons[where] = describe(error)
+                reasons[where] = format_error(error)
         return reasons
 
     def _inherited_from(self, process: Process, now: Any, known: Mapping[str, Entry]) -> Entry | None:
         """Return the entry of the claimed process from which this one inherited its value, or None if the value is its own."""
-        found = stat(process.pid)
-        parent = identify(found.parent) if found is not None else None
-        parent_entry = known.get(where_of(parent)) if parent is not None else None
+        found = read_stat(process.pid)
+        parent = identify_process(found.parent) if found is not None else None
+        parent_entry = known.get(process_key(parent)) if parent is not None else None
         if parent_entry is not None:
             return parent_entry if self.is_inherited(process, now, parent_entry) else None
         # The parent is not claimed, perhaps because the real one has exited. Try the claimed processes of the same pid
@@ -79,9 +79,9 @@ class ProcessValue(Kind):
         return f"{self.name} of process {where.partition(':')[0]}"
 
 
-def relatives(places: Iterable[str]) -> list[Process]:
+def possible_heirs(places: Iterable[str]) -> list[Process]:
     """Return the processes that may have inherited from those with these keys: their descendants, and all others in their containers."""
     pids = [int(where.partition(":")[0]) for where in places]
     pid_namespaces = {namespace(pid, "pid") for pid in pids} - {"", namespace(os.getpid(), "pid")}
     found = descendants(pids) | ({pid for pid in all_pids() if namespace(pid, "pid") in pid_namespaces} if pid_namespaces else set())
-    return [process for process in map(identify, sorted(found)) if process is not None]
+    return [process for process in map(identify_process, sorted(found)) if process is not None]

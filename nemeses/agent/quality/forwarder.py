@@ -23,28 +23,28 @@ import time
 from random import Random
 from typing import Any
 
-from ..network.frames import VNET, addresses, on_the_wire
-from ..network.packet_sockets import ALL, attach, bind_to, only_to, packed, packet_socket
-from ..undo.changes import UNDO
-from .quality import Line, quality_of
+from ..network.frames import VNET_HEADER_SIZE, frame_addresses, to_wire_frames
+from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, destination_filter, pack_address, packet_socket
+from ..undo.changes import UNDO_FUNCTIONS
+from .quality import LinkModel, parse_quality
 
-FRAME_BYTES = VNET + 66_000
-AT_ONCE = 64  # frames read from one port before the other ports and the queue get a turn
-MOST_WAITING = 100_000
-NEVER_S = 3600.0
-Key = tuple[int, bytes, bytes]  # (port on which it is read, source, destination)
+FRAME_BYTES = VNET_HEADER_SIZE + 66_000
+MAX_READ_BATCH = 64  # frames read from one port before the other ports and the queue get a turn
+MAX_QUEUED_FRAMES = 100_000
+IDLE_WAIT_S = 3600.0
+LinkKey = tuple[int, bytes, bytes]  # (port on which it is read, source, destination)
 
 
 class Forwarder:
     """Degrades and forwards the frames of all degraded links of one run."""
 
     def __init__(self) -> None:
-        self.links: dict[Key, tuple[Line, int]] = {}  # key -> (the link's model, the port on which it is delivered)
-        self.names: dict[Key, tuple[str, str]] = {}
+        self.links: dict[LinkKey, tuple[LinkModel, int]] = {}  # key -> (the link's model, the port on which it is delivered)
+        self.names: dict[LinkKey, tuple[str, str]] = {}
         self.readers: dict[int, socket.socket] = {}
         self.writers: dict[int, socket.socket] = {}
         self.blocked: set[tuple[bytes, bytes]] = set()
-        self.queue: list[tuple[float, int, bytes, Key]] = []
+        self.queue: list[tuple[float, int, bytes, LinkKey]] = []
         self.sequence = 0
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
         self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
@@ -52,14 +52,14 @@ class Forwarder:
     def configure(self, ask: dict[str, Any]) -> None:
         """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once."""
         self.changes, self.sink = ask["changes"], ask["sink"]
-        self.blocked = {(packed(source), packed(destination)) for source, destination in ask["cut"]}
-        wanted: dict[Key, tuple[Line, int]] = {}
+        self.blocked = {(pack_address(source), pack_address(destination)) for source, destination in ask["cut"]}
+        wanted: dict[LinkKey, tuple[LinkModel, int]] = {}
         for each in ask["lines"]:
-            key = (each["from"], packed(each["source"]), packed(each["destination"]))
-            quality, known = quality_of(each["quality"]), self.links.get(key)
+            key = (each["from"], pack_address(each["source"]), pack_address(each["destination"]))
+            quality, known = parse_quality(each["quality"]), self.links.get(key)
             line = known[0] if known is not None and known[0].quality == quality else None
             if line is None:
-                line = Line(quality, Random(f"{each['source']} {each['destination']}"))
+                line = LinkModel(quality, Random(f"{each['source']} {each['destination']}"))
                 if known is not None:
                     line.counts = known[0].counts
             wanted[key] = (line, each["to"])
@@ -81,11 +81,11 @@ class Forwarder:
         for index, destinations in by_port.items():
             if index not in self.readers:
                 reader = packet_socket(listen=True, outgoing=index == self.sink)
-                attach(reader, only_to(sorted(destinations)))
-                bind_to(reader, index, ALL)
+                attach_filter(reader, destination_filter(sorted(destinations)))
+                bind_to(reader, index, ETH_P_ALL)
                 self.readers[index] = reader
             else:
-                attach(self.readers[index], only_to(sorted(destinations)))
+                attach_filter(self.readers[index], destination_filter(sorted(destinations)))
         output_ports = {to for _, to in self.links.values()}
         for index in set(self.writers) - output_ports:
             self.writers.pop(index).close()
@@ -97,21 +97,21 @@ class Forwarder:
     def receive(self, index: int) -> None:
         """Read the frames that have arrived on a port, and deliver or queue them."""
         reader = self.readers[index]
-        for _ in range(AT_ONCE):
+        for _ in range(MAX_READ_BATCH):
             try:
                 data = reader.recv(FRAME_BYTES)
             except OSError:  # nothing more, or the port is gone with its node
                 return
-            source, destination = addresses(data[VNET : VNET + 54])
+            source, destination = frame_addresses(data[VNET_HEADER_SIZE : VNET_HEADER_SIZE + 54])
             found = self.links.get((index, source, destination))
             if found is None or (source, destination) in self.blocked:
                 continue
             now = time.monotonic()
-            for frame in on_the_wire(data):
-                for due, degraded_frame in found[0].process(frame, now, VNET):
+            for frame in to_wire_frames(data):
+                for due, degraded_frame in found[0].process(frame, now, VNET_HEADER_SIZE):
                     if due <= now and not self.queue:
                         self._inject(degraded_frame, (index, source, destination))
-                    elif len(self.queue) < MOST_WAITING:
+                    elif len(self.queue) < MAX_QUEUED_FRAMES:
                         self.sequence += 1
                         heapq.heappush(self.queue, (due, self.sequence, degraded_frame, (index, source, destination)))
 
@@ -121,9 +121,9 @@ class Forwarder:
         while self.queue and self.queue[0][0] <= now:
             _, _, frame, key = heapq.heappop(self.queue)
             self._inject(frame, key)
-        return self.queue[0][0] - now if self.queue else NEVER_S
+        return self.queue[0][0] - now if self.queue else IDLE_WAIT_S
 
-    def _inject(self, frame: bytes, key: Key) -> None:
+    def _inject(self, frame: bytes, key: LinkKey) -> None:
         if key[1:] in self.blocked:  # blocking a link also drops its queued frames
             return
         found = self.links.get(key)
@@ -137,7 +137,7 @@ class Forwarder:
         return [[*self.names[key], line.counts] for key, (line, _) in self.links.items()]
 
 
-def run(pipe: socket.socket) -> None:
+def run_forwarder(pipe: socket.socket) -> None:
     """Serve until the pipe is closed."""
     gc.disable()  # there are no reference cycles here, and a collection would delay packets
     with contextlib.suppress(OSError):
@@ -148,7 +148,7 @@ def run(pipe: socket.socket) -> None:
     finally:
         for kind, key, how in reversed(forwarder.changes):
             with contextlib.suppress(OSError):
-                UNDO[kind](key, how)
+                UNDO_FUNCTIONS[kind](key, how)
 
 
 def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
@@ -166,10 +166,10 @@ def _serve(forwarder: Forwarder, pipe: socket.socket) -> None:
             return
         *lines, partial_line = (partial_line + data).split(b"\n")
         for line in lines:
-            pipe.sendall(json.dumps(_do(forwarder, json.loads(line))).encode() + b"\n")
+            pipe.sendall(json.dumps(_handle_command(forwarder, json.loads(line))).encode() + b"\n")
 
 
-def _do(forwarder: Forwarder, ask: dict[str, Any]) -> Any:
+def _handle_command(forwarder: Forwarder, ask: dict[str, Any]) -> Any:
     if "counts" in ask:
         return forwarder.counts()
     try:

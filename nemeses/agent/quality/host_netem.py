@@ -12,24 +12,24 @@ import struct
 from collections.abc import Mapping
 from typing import Any
 
-from ..links.receiver_table import Connection
+from ..links.receiver_table import SshConnection
 from ..network.nft import AddressPair
 from ..network.ports import Port
 from ..undo.ledger import Ledger
-from .egress_hold import BPF_ACTIONS, BPF_LENGTH, BPF_PROGRAM, EQUAL, GIVE, SKB_MARK, WORD, EgressHold
+from .egress_intercept import BPF_ACTIONS, BPF_LENGTH, BPF_PROGRAM, BPF_JEQ, BPF_RET, SKB_MARK, BPF_LD_WORD, NftEgressInterceptor
 from .netem import Netem
-from .tc_hold import FIRST, attribute, open_port, redirect, sink_of
-from .userspace import Degraded
+from .tc_intercept import FIRST_PREFERENCE, attribute, open_port, add_redirect_filter, sink_name
+from .userspace import DegradedLink
 
-MARKED = 0x5C
+IFB_MARK = 0x5C
 
 
-class MarkHold(EgressHold):
+class IfbRedirector(NftEgressInterceptor):
     """Redirects packets through the ifb interface, which passes them on."""
 
-    kind, verdict = "ifb", f"meta mark set {MARKED}"
+    kind, verdict = "ifb", f"meta mark set {IFB_MARK}"
 
-    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
+    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> None:
         super().__init__(run, lease_s, ledger, keep)
         self._filters: dict[int, dict[str, Any]] = {}  # interface index -> the undo data for our filter there
 
@@ -44,12 +44,12 @@ class MarkHold(EgressHold):
         try:
             for index in sorted({port.number for port in pairs.values()} - set(self._filters)):
                 self._filters[index] = how = open_port(index, self._ledger)
-                how["filters"] = [[FIRST, 0]]
+                how["filters"] = [[FIRST_PREFERENCE, 0]]
                 self._ledger.record_change("tc", str(index), how)
-                steps = [(WORD, 0, 0, SKB_MARK), (EQUAL, 0, 1, MARKED), (GIVE, 0, 0, 0xFFFFFFFF), (GIVE, 0, 0, 0)]
+                steps = [(BPF_LD_WORD, 0, 0, SKB_MARK), (BPF_JEQ, 0, 1, IFB_MARK), (BPF_RET, 0, 0, 0xFFFFFFFF), (BPF_RET, 0, 0, 0)]
                 program = b"".join(struct.pack("HBBI", *step) for step in steps)
                 options = attribute(BPF_LENGTH, struct.pack("=H", len(steps))) + attribute(BPF_PROGRAM, program)
-                redirect("bpf", options, BPF_ACTIONS, index, FIRST, 0, self.sink)
+                add_redirect_filter("bpf", options, BPF_ACTIONS, index, FIRST_PREFERENCE, 0, self.sink)
         except OSError:
             with contextlib.suppress(OSError):
                 self._remove()
@@ -65,12 +65,12 @@ class HostNetem(Netem):
 
     mechanism = "netem where they leave"
 
-    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[Connection]) -> None:
+    def __init__(self, run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> None:
         super().__init__(run, ledger)
-        self._redirector, self._ifb_name = MarkHold(run, lease_s, ledger, keep), sink_of(run)
+        self._redirector, self._ifb_name = IfbRedirector(run, lease_s, ledger, keep), sink_name(run)
         self._redirected: dict[AddressPair, Port] = {}
 
-    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:
         """Replace the set of degraded pairs. Until its queues are installed, the ifb lets everything through."""
         self._redirected = {pair: each.destination for pair, each in degraded.items()}
         if degraded:

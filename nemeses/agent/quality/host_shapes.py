@@ -9,33 +9,33 @@ from __future__ import annotations
 from typing import Any
 
 from ..links.other_harnesses import OtherHarnesses
-from ..links.receiver_table import Connection
-from ..network.nft import AddressPair, plain
-from ..network.ports import Port, interfaces
-from ..network.probe import Path, can_probe
+from ..links.receiver_table import SshConnection
+from ..network.nft import AddressPair, normalize_address
+from ..network.ports import Port, list_interfaces
+from ..network.probe import ProbePath, can_probe
 from ..network.routes import Route, route_to
 from ..undo.ledger import Ledger
-from . import netem_trial
-from .egress_hold import choose_hold
+from . import netem_preflight
+from .egress_intercept import choose_interceptor
 from .host_netem import HostNetem
-from .mechanisms import MEND, every, netem_mechanism, no_socket
-from .netem_first import NetemFirst
-from .shapes import Mechanism, Shapes
-from .tc_hold import SINKS, sink_of
-from .userspace import Userspace
+from .mechanisms import PERMISSION_HINT, for_all_effects, netem_mechanism, packet_socket_error
+from .netem_fallback import NetemWithFallback
+from .shapes import ShapingMechanism, Shapes
+from .tc_intercept import SINK_PREFIX, sink_name
+from .userspace import UserspaceShaper
 
 
 class HostLinks(Shapes):
     """The degraded links that begin at this host. The key "prove" in the evidence tells the harness what to measure."""
 
-    def __init__(self, way: Mechanism, run: str, others: OtherHarnesses) -> None:
+    def __init__(self, way: ShapingMechanism, run: str, others: OtherHarnesses) -> None:
         super().__init__(way, set, others)  # `set`: no blocked pairs here, because links are blocked at the receiver
-        self._sink = sink_of(run)
+        self._sink = sink_name(run)
         self._routes: dict[str, Route | str] = {}  # address -> how this host reaches it, or why it cannot
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
         """Degrade these directed pairs of nodes, which all begin at this host. Raise OSError if another run degrades links here."""
-        others = [each.name for each in interfaces().values() if each.name.startswith(SINKS) and each.name != self._sink]
+        others = [each.name for each in list_interfaces().values() if each.name.startswith(SINK_PREFIX) and each.name != self._sink]
         if others:  # each run would degrade the other's packets again, so neither would know its links' quality
             raise OSError(f"another run degrades links of this host (by {others[0]}); if it has died, `splitbrain heal` removes that")
         found = super().shape(token, pairs, given, places)
@@ -58,7 +58,7 @@ class HostLinks(Shapes):
 
     def _update_nodes(self, places: dict[str, Any]) -> None:
         self._places.update(places)
-        every = {node: [plain(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()}
+        every = {node: [normalize_address(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()}
         routes = {address: _route(address) for addresses in every.values() for address in addresses}
         own = [address for address, route in routes.items() if isinstance(route, Route) and route.own]
         for address in routes.keys() - set(own):  # the interface may depend on the source address: use the one that peers use
@@ -74,7 +74,7 @@ class HostLinks(Shapes):
 
     def _address_pairs(self, source: str, destination: str) -> list[AddressPair]:
         """Return every combination of the two nodes' addresses, since packets may use any of them."""
-        mine, theirs = ([plain(address) for _, address in self._places[node]["addresses"]] for node in (source, destination))
+        mine, theirs = ([normalize_address(address) for _, address in self._places[node]["addresses"]] for node in (source, destination))
         return [(a, b) for a in mine for b in theirs if (":" in a) == (":" in b)]
 
     def _unavailable_reason(self, source: str, destination: str) -> str:
@@ -93,7 +93,7 @@ class HostLinks(Shapes):
                 return f"{source} to {destination}: packets leave by {destination_route.name}, whose frames are not Ethernet's"
         return ""
 
-    def _paths(self, source: str, destination: str) -> list[Path]:
+    def _paths(self, source: str, destination: str) -> list[ProbePath]:
         """Return no paths, because this agent cannot measure a link alone."""
         return []
 
@@ -107,19 +107,19 @@ def _route(address: str, source: str = "") -> Route | str:
 
 
 def choose_host_links(
-    run: str, lease_s: float, ledger: Ledger, keep: list[Connection]
+    run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]
 ) -> tuple[HostLinks | None, dict[str, dict[str, Any]]]:
     """Return (the manager, or None if no mechanism works; effect -> mechanism). `keep` lists connections to protect."""
-    netem_error = netem_trial.why_not(HostNetem("try", lease_s, Ledger(), []))
-    socket_error = no_socket()
-    interceptor, why = (None, socket_error) if socket_error else choose_hold(run, lease_s, ledger, keep)
-    fallback = Userspace(interceptor) if interceptor is not None else None
+    netem_error = netem_preflight.netem_unavailable_reason(HostNetem("try", lease_s, Ledger(), []))
+    socket_error = packet_socket_error()
+    interceptor, why = (None, socket_error) if socket_error else choose_interceptor(run, lease_s, ledger, keep)
+    fallback = UserspaceShaper(interceptor) if interceptor is not None else None
     if not netem_error:
-        way = NetemFirst(HostNetem(run, lease_s, ledger, keep), fallback, why)
-        return HostLinks(way, run, OtherHarnesses(ledger.claims)), every(
+        way = NetemWithFallback(HostNetem(run, lease_s, ledger, keep), fallback, why)
+        return HostLinks(way, run, OtherHarnesses(ledger.claims)), for_all_effects(
             netem_mechanism(way.mechanism, "" if fallback is not None else why)
         )
     why = "; ".join(each for each in (netem_error, why) if each)
     if fallback is None:
-        return None, every({"works": False, "why": why, "mend": MEND if socket_error else "install nftables"})
-    return HostLinks(fallback, run, OtherHarnesses(ledger.claims)), every({"name": fallback.mechanism, "works": True, "why": why})
+        return None, for_all_effects({"works": False, "why": why, "mend": PERMISSION_HINT if socket_error else "install nftables"})
+    return HostLinks(fallback, run, OtherHarnesses(ledger.claims)), for_all_effects({"name": fallback.mechanism, "works": True, "why": why})

@@ -12,10 +12,10 @@ import struct
 
 from ..links import dns
 from ..network.nft import NftError, run_nft
-from ..network.ports import attributes, dump, interfaces
-from . import egress_hold, netem
-from .nft_hold import remove_table
-from .tc_hold import EGRESS, GET_FILTER, PROTOCOL, U32_ACTIONS, drop_filter, remove_sink, sink_of
+from ..network.ports import parse_attributes, netlink_dump, list_interfaces
+from . import egress_intercept, netem
+from .nft_intercept import remove_table
+from .tc_intercept import EGRESS, GET_FILTER, PROTOCOL, U32_ACTIONS, drop_filter, remove_sink, sink_name
 
 
 def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
@@ -23,7 +23,7 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
     done: list[str] = []
     failures: list[str] = []
     bridge_table = ("bridge", f"splitbrain_{run}_held", remove_table)
-    for family, table, remove in (bridge_table, ("netdev", egress_hold.table_of(run), egress_hold.remove_table)):
+    for family, table, remove in (bridge_table, ("netdev", egress_intercept.table_name(run), egress_intercept.remove_table)):
         try:
             run_nft(["list", "table", family, table])
             remove(table)
@@ -34,32 +34,32 @@ def heal_links(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
             failures.append(f"the table {table}: {error}")
     for pid in pids:
         try:
-            if dns.remove_table(f"/proc/{pid}/ns/net", dns.table_of(run)):
-                done.append(f"the table {dns.table_of(run)} at process {pid}")
+            if dns.remove_table(f"/proc/{pid}/ns/net", dns.table_name(run)):
+                done.append(f"the table {dns.table_name(run)} at process {pid}")
         except OSError as error:
-            failures.append(f"the table {dns.table_of(run)} at process {pid}: {error}")
+            failures.append(f"the table {dns.table_name(run)} at process {pid}: {error}")
     try:
-        sink = socket.if_nametoindex(sink_of(run))
+        sink = socket.if_nametoindex(sink_name(run))
     except OSError:
         sink = 0
-    for number, interface in interfaces().items():
+    for number, interface in list_interfaces().items():
         try:
             done += [f"a filter on {interface.name}" for _ in range(_drop_filters(number, sink) if sink else 0)]
-            if netem.is_on(interface.name, run):
-                netem.remove(interface.name, netem.root_of(run))
+            if netem.is_installed(interface.name, run):
+                netem.remove_qdisc(interface.name, netem.root_handle(run))
                 done.append(f"netem on {interface.name}")
         except OSError as error:
             failures.append(f"filters and queues of {interface.name}: {error}")
     if sink:
-        remove_sink(sink_of(run))
-        done.append(f"the interface {sink_of(run)}")
+        remove_sink(sink_name(run))
+        done.append(f"the interface {sink_name(run)}")
     return done, failures
 
 
 def _drop_filters(number: int, sink: int) -> int:
     """Remove the filters on this interface that redirect to the sink, and return their number."""
     try:
-        found = dump(GET_FILTER, struct.pack("=BBHiIII", 0, 0, 0, number, 0, EGRESS, 0))
+        found = netlink_dump(GET_FILTER, struct.pack("=BBHiIII", 0, 0, 0, number, 0, EGRESS, 0))
     except OSError as error:
         if error.errno in (errno.EINVAL, errno.ENODEV, errno.ENOENT):  # it has no qdisc for filters
             return 0
@@ -67,9 +67,9 @@ def _drop_filters(number: int, sink: int) -> int:
     ours = set()
     for header, attrs in found:
         (info,) = struct.unpack_from("=I", header, 16)
-        actions = egress_hold.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
-        action = attributes(attributes(attrs.get(2, b"")).get(actions, b"")).get(1, b"")
-        mirred = attributes(attributes(action).get(2, b"")).get(2, b"")
+        actions = egress_intercept.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
+        action = parse_attributes(parse_attributes(attrs.get(2, b"")).get(actions, b"")).get(1, b"")
+        mirred = parse_attributes(parse_attributes(action).get(2, b"")).get(2, b"")
         if len(mirred) >= 28 and struct.unpack_from("=I", mirred, 24)[0] == sink:
             ours.add((info >> 16, socket.ntohs(info & 0xFFFF)))
     for preference, protocol in ours:

@@ -16,31 +16,31 @@ import struct
 import time
 from typing import NamedTuple
 
-from ..network.netns import inside
-from ..network.probe import Path
+from ..network.netns import in_netns
+from ..network.probe import ProbePath
 from .quality import Quality
 
-UNLIKELY = 1e-6
-SHORTEST, LONGEST = 8, 400
-TRAIN_S = 1.0  # how long a burst may take on a rate-limited link
-SMALL, LARGE = 64, 1400
-APART_S = 0.0005
+MISS_PROBABILITY = 1e-6
+MIN_BURST_PACKETS, MAX_BURST_PACKETS = 8, 400
+MAX_BURST_S = 1.0  # how long a burst may take on a rate-limited link
+SMALL_PROBE_BYTES, LARGE_PROBE_BYTES = 64, 1400
+PROBE_INTERVAL_S = 0.0005
 GRACE_S = 0.15
-WHOLE_MS = 20.0  # on a healthy link the fastest probe takes less, even on a busy machine
+MAX_HEALTHY_DELAY_MS = 20.0  # on a healthy link the fastest probe takes less, even on a busy machine
 SLACK_MS = 1.0
 NO_CHECK = 11  # SO_NO_CHECK: corrupted packets are received too (v4)
-HEAD = struct.Struct("=8sIId")  # nonce, path index, probe number, send time
+PROBE_HEADER = struct.Struct("=8sIId")  # nonce, path index, probe number, send time
 BUFFER_BYTES = 4 << 20
 
 
-class Train(NamedTuple):
+class Burst(NamedTuple):
     """The number of packets in a probe burst, and their size in bytes."""
 
     number: int
     size: int
 
 
-class Seen(NamedTuple):
+class Measurement(NamedTuple):
     """The result of a burst.
 
     It counts the probes that were sent, the distinct ones that arrived, duplicates (`copies`), corrupted ones (`broken`), and those that
@@ -62,33 +62,33 @@ class Seen(NamedTuple):
         return {**shown, "delay_ms": None if median is None else round(median, 2), "span_ms": round(self.span_s * 1e3, 1)}
 
 
-def train_for(quality: Quality) -> Train:
+def burst_for(quality: Quality) -> Burst:
     """Return a burst that is long enough to show each random effect, yet short enough for a rate-limited link."""
-    count = SHORTEST
+    count = MIN_BURST_PACKETS
     for name in ("loss", "duplicate", "reorder", "corrupt"):
         chance = getattr(quality, name)
         if 0 < chance < 1:
             effective_chance = chance * (1 - quality.correlation)
-            count = max(count, math.ceil(math.log(UNLIKELY) / math.log(1 - effective_chance)) if effective_chance < 1 else 1)
-    count = min(count, LONGEST)
+            count = max(count, math.ceil(math.log(MISS_PROBABILITY) / math.log(1 - effective_chance)) if effective_chance < 1 else 1)
+    count = min(count, MAX_BURST_PACKETS)
     if not quality.rate_kbit:
-        return Train(count, SMALL)
-    bits = quality.rate_kbit * 1e3 * TRAIN_S
-    return Train(max(2, min(max(count, 40), int(bits / 8 / (LARGE + 42)))), LARGE)
+        return Burst(count, SMALL_PROBE_BYTES)
+    bits = quality.rate_kbit * 1e3 * MAX_BURST_S
+    return Burst(max(2, min(max(count, 40), int(bits / 8 / (LARGE_PROBE_BYTES + 42)))), LARGE_PROBE_BYTES)
 
 
-def takes_s(train: Train, quality: Quality) -> float:
+def transmission_time_s(train: Burst, quality: Quality) -> float:
     """Return the seconds that a link with this rate needs for the burst. Each packet has 42 bytes of Ethernet, IP and UDP headers."""
     return train.number * (train.size + 42) * 8 / (quality.rate_kbit * 1e3) if quality.rate_kbit else 0.0
 
 
-def enough(train: Train, quality: Quality) -> bool:
+def is_conclusive(train: Burst, quality: Quality) -> bool:
     """Return True if the burst would miss an effect by chance at most once in a million times."""
-    unlimited_count = train_for(quality._replace(rate_kbit=0.0)).number
-    return train.number >= unlimited_count and unlimited_count < LONGEST
+    unlimited_count = burst_for(quality._replace(rate_kbit=0.0)).number
+    return train.number >= unlimited_count and unlimited_count < MAX_BURST_PACKETS
 
 
-def misfit(quality: Quality, train: Train, seen: Seen) -> str:
+def describe_mismatch(quality: Quality, train: Burst, seen: Measurement) -> str:
     """Return why the measurement does not match this quality, or "" if it does."""
     missing = seen.sent - seen.arrived
     if quality.loss >= 1:
@@ -100,10 +100,10 @@ def misfit(quality: Quality, train: Train, seen: Seen) -> str:
     if delay_ms < quality.delay_ms - quality.jitter_ms - SLACK_MS:
         return f"probes took {delay_ms:.1f} ms, a delay of {quality.delay_ms:g} ms was asked for"
     if quality.rate_kbit and quality.loss < 0.5 and seen.arrived > 1:
-        needed = takes_s(train, quality) * (seen.arrived - 1) / train.number
+        needed = transmission_time_s(train, quality) * (seen.arrived - 1) / train.number
         if needed > 0.02 and seen.span_s < 0.6 * needed:
             return f"{seen.arrived} probes came within {seen.span_s * 1e3:.0f} ms, {quality.rate_kbit:g} kbit/s needs {needed * 1e3:.0f} ms"
-    if not enough(train, quality):
+    if not is_conclusive(train, quality):
         return ""
     effects = {
         "loss": missing,
@@ -117,18 +117,18 @@ def misfit(quality: Quality, train: Train, seen: Seen) -> str:
     return ""
 
 
-def not_whole(between: str, seen: Seen) -> str:
+def describe_unhealthy(between: str, seen: Measurement) -> str:
     """Return why a link that should be healthy again is not, or "" if it is. `between` names the link."""
     if seen.arrived < seen.sent:
         return f"{between}: {seen.sent - seen.arrived} of {seen.sent} probes are still missing"
-    if seen.delays_ms and min(seen.delays_ms) > WHOLE_MS:
+    if seen.delays_ms and min(seen.delays_ms) > MAX_HEALTHY_DELAY_MS:
         return f"{between}: probes still take {min(seen.delays_ms):.1f} ms"
     return f"{between}: probes still come broken or twice" if seen.copies or seen.broken else ""
 
 
-def bound(netns: str, address: str) -> socket.socket:
+def open_probe_socket(netns: str, address: str) -> socket.socket:
     """Open a probe socket on this address, which also receives corrupted IPv4 datagrams."""
-    with inside(netns):
+    with in_netns(netns):
         sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
     try:
         sock.setblocking(False)
@@ -148,7 +148,7 @@ def bound(netns: str, address: str) -> socket.socket:
 class Arrivals:
     """Accumulates the probes that arrive on one path."""
 
-    def __init__(self, train: Train) -> None:
+    def __init__(self, train: Burst) -> None:
         self.burst = train
         self.times: dict[int, float] = {}
         self.delays: list[float] = []
@@ -164,22 +164,22 @@ class Arrivals:
         self.overtaken += number < self.highest
         self.highest = max(self.highest, number)
 
-    def measurement(self) -> Seen:
+    def measurement(self) -> Measurement:
         span = max(self.times.values()) - min(self.times.values()) if self.times else 0.0
-        return Seen(self.sent, len(self.times), self.copies, self.broken, self.overtaken, tuple(self.delays), span)
+        return Measurement(self.sent, len(self.times), self.copies, self.broken, self.overtaken, tuple(self.delays), span)
 
 
-def measure(wanted: dict[Path, Quality]) -> tuple[dict[Path, Seen], dict[Path, str]]:
+def measure(wanted: dict[ProbePath, Quality]) -> tuple[dict[ProbePath, Measurement], dict[ProbePath, str]]:
     """Send a burst on all paths at once. Return (the measurements, why some paths could not be tried)."""
-    bursts = {path: train_for(quality) for path, quality in wanted.items()}
-    failed: dict[Path, str] = {}
+    bursts = {path: burst_for(quality) for path, quality in wanted.items()}
+    failed: dict[ProbePath, str] = {}
     sockets: dict[tuple[str, str], socket.socket] = {}
     try:
         for path in wanted:
             try:
                 for key in ((path.source_netns, path.source), (path.destination_netns, path.destination)):
                     if key not in sockets:
-                        sockets[key] = bound(*key)
+                        sockets[key] = open_probe_socket(*key)
             except OSError as error:
                 failed[path] = f"{path.source} to {path.destination}: {error.strerror or error}"
         paths = [path for path in wanted if path not in failed]
@@ -192,7 +192,7 @@ def measure(wanted: dict[Path, Quality]) -> tuple[dict[Path, Seen], dict[Path, s
 
 
 def _exchange(
-    paths: list[Path], sockets: dict[tuple[str, str], socket.socket], arrivals: dict[Path, Arrivals], wanted: dict[Path, Quality]
+    paths: list[ProbePath], sockets: dict[tuple[str, str], socket.socket], arrivals: dict[ProbePath, Arrivals], wanted: dict[ProbePath, Quality]
 ) -> None:
     if not paths:
         return
@@ -203,7 +203,7 @@ def _exchange(
         while True:
             left = until - time.monotonic()
             for ready in select.select(list(listening), [], [], max(0.0, left))[0]:
-                _take(ready, nonce, paths, arrivals)
+                _receive(ready, nonce, paths, arrivals)
             if left <= 0:
                 return
 
@@ -214,38 +214,38 @@ def _exchange(
             if number >= train.number:
                 continue
             now = time.monotonic()
-            data = HEAD.pack(nonce, index, number, now).ljust(train.size, b"\x55")
+            data = PROBE_HEADER.pack(nonce, index, number, now).ljust(train.size, b"\x55")
             target = sockets[path.destination_netns, path.destination].getsockname()
             with contextlib.suppress(OSError):  # the queue is full: it counts as not sent
                 sockets[path.source_netns, path.source].sendto(data, target)
                 arrivals[path].sent += 1
             quality = wanted[path]
-            latest = max(latest, now + (quality.delay_ms + quality.jitter_ms) / 1e3 + takes_s(train, quality))
-        listen(time.monotonic() + APART_S)
+            latest = max(latest, now + (quality.delay_ms + quality.jitter_ms) / 1e3 + transmission_time_s(train, quality))
+        listen(time.monotonic() + PROBE_INTERVAL_S)
     end = latest + GRACE_S
-    while time.monotonic() < end and not _settled(arrivals, wanted):
+    while time.monotonic() < end and not _is_complete(arrivals, wanted):
         listen(min(end, time.monotonic() + 0.01))
 
 
-def _settled(arrivals: dict[Path, Arrivals], wanted: dict[Path, Quality]) -> bool:
+def _is_complete(arrivals: dict[ProbePath, Arrivals], wanted: dict[ProbePath, Quality]) -> bool:
     """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
     return all(len(each.times) == each.sent and not wanted[path].duplicate and not wanted[path].corrupt for path, each in arrivals.items())
 
 
-def _take(ready: socket.socket, nonce: bytes, paths: list[Path], arrivals: dict[Path, Arrivals]) -> None:
+def _receive(ready: socket.socket, nonce: bytes, paths: list[ProbePath], arrivals: dict[ProbePath, Arrivals]) -> None:
     while True:
         try:
             data = ready.recv(2048)
         except OSError:  # nothing more, or an ICMP error for an earlier send
             return
         now = time.monotonic()
-        if len(data) < HEAD.size:
+        if len(data) < PROBE_HEADER.size:
             continue
-        probe_nonce, index, number, sent_at = HEAD.unpack_from(data)
+        probe_nonce, index, number, sent_at = PROBE_HEADER.unpack_from(data)
         if probe_nonce != nonce or index >= len(paths):
             continue
         found = arrivals[paths[index]]
-        if data[HEAD.size :].strip(b"\x55") or number >= found.burst.number or not now - 60 < sent_at <= now:
+        if data[PROBE_HEADER.size :].strip(b"\x55") or number >= found.burst.number or not now - 60 < sent_at <= now:
             found.broken += 1
         else:
             found.add(number, sent_at, now)

@@ -13,40 +13,40 @@ from ..links.other_harnesses import OtherHarnesses
 from ..network.nft import AddressPair
 from ..network.packet_sockets import packet_socket
 from ..undo.ledger import Ledger
-from . import netem_trial, tc_hold
+from . import netem_preflight, tc_intercept
 from .netem import Netem
-from .netem_first import NetemFirst
-from .nft_hold import NftHold
+from .netem_fallback import NetemWithFallback
+from .nft_intercept import NftInterceptor
 from .shapes import Shapes
-from .userspace import Userspace
+from .userspace import UserspaceShaper
 
-MEND = "give the agent CAP_NET_RAW and CAP_NET_ADMIN"
+PERMISSION_HINT = "give the agent CAP_NET_RAW and CAP_NET_ADMIN"
 KINDS = ("delay", "loss", "duplicate", "reorder", "corrupt", "rate")
-SHAPES = tuple(f"shape:{kind}" for kind in KINDS)
+SHAPE_EFFECTS = tuple(f"shape:{kind}" for kind in KINDS)
 
 
 def choose_shapes(
     run: str, lease_s: float, ledger: Ledger, bridge_table: bool, cut_now: Callable[[], set[AddressPair]]
 ) -> tuple[Shapes | None, dict[str, dict[str, Any]]]:
     """Return (the manager, or None if no mechanism works; effect -> mechanism). `bridge_table` says that nft works on the bridge."""
-    netem_error = netem_trial.why_not(Netem("try", Ledger()))
+    netem_error = netem_preflight.netem_unavailable_reason(Netem("try", Ledger()))
     fallback, why, hint = _userspace(run, lease_s, ledger, bridge_table)
     if not netem_error:
-        return Shapes(NetemFirst(Netem(run, ledger), fallback, why), cut_now, OtherHarnesses(ledger.claims)), every(
+        return Shapes(NetemWithFallback(Netem(run, ledger), fallback, why), cut_now, OtherHarnesses(ledger.claims)), for_all_effects(
             netem_mechanism(Netem.mechanism, why)
         )
     if fallback is None:
-        return None, every({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
-    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), every({"name": fallback.mechanism, "works": True, "why": netem_error})
+        return None, for_all_effects({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
+    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), for_all_effects({"name": fallback.mechanism, "works": True, "why": netem_error})
 
 
-def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[Userspace | None, str, str]:
+def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[UserspaceShaper | None, str, str]:
     """Return (the userspace mechanism, "", ""), or (None, why it is unavailable, a hint)."""
-    if socket_error := no_socket():
-        return None, socket_error, MEND
-    if not bridge_table and (tc_error := tc_hold.why_not()):
+    if socket_error := packet_socket_error():
+        return None, socket_error, PERMISSION_HINT
+    if not bridge_table and (tc_error := tc_intercept.tc_unavailable_reason()):
         return None, tc_error, "install nftables, or a kernel with netem"
-    return Userspace(NftHold(run, lease_s, ledger) if bridge_table else tc_hold.TcHold(run, ledger)), "", ""
+    return UserspaceShaper(NftInterceptor(run, lease_s, ledger) if bridge_table else tc_intercept.TcInterceptor(run, ledger)), "", ""
 
 
 def netem_mechanism(name: str, no_second: str) -> dict[str, Any]:
@@ -56,11 +56,11 @@ def netem_mechanism(name: str, no_second: str) -> dict[str, Any]:
 
 def reset_mechanism() -> dict[str, Any]:
     """Report whether connection resets work. They need only packet sockets on the nodes' ports."""
-    why = no_socket()
-    return {"works": False, "why": why, "mend": MEND} if why else {"name": "RST to both ends", "works": True}
+    why = packet_socket_error()
+    return {"works": False, "why": why, "mend": PERMISSION_HINT} if why else {"name": "RST to both ends", "works": True}
 
 
-def no_socket() -> str:
+def packet_socket_error() -> str:
     """Return why packet sockets cannot be opened, or "" if they can."""
     try:
         packet_socket(listen=False).close()
@@ -70,6 +70,6 @@ def no_socket() -> str:
     return ""
 
 
-def every(found: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def for_all_effects(found: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return a dict that maps each effect on link quality to this mechanism."""
-    return dict.fromkeys(SHAPES, found)
+    return dict.fromkeys(SHAPE_EFFECTS, found)

@@ -18,58 +18,58 @@ import zlib
 from collections.abc import Iterable
 from typing import Any
 
-from ..busy import stretch
+from ..busy import scale_timeout
 from ..network.nft import AddressPair
-from ..undo.changes import UNDO
+from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 from .quality import Quality
-from .userspace import Degraded
+from .userspace import DegradedLink
 
 FIRST_HANDLE = 0x5B00
 UNLIMITED = "100gbit"
-Place = tuple[str, int]  # a port's name and index, since another port may reuse the name
+PortId = tuple[str, int]  # a port's name and index, since another port may reuse the name
 LIMIT_PACKETS = 10_000  # netem's default of 1000 is too few for a long delay
-TC_LIMIT_S = 5.0
+TC_TIMEOUT_S = 5.0
 
 
-def _tc(lines: list[str]) -> None:
+def _run_tc(lines: list[str]) -> None:
     """Run tc commands in one batch. Raise OSError with tc's message on failure."""
     program = shutil.which("tc") or shutil.which("tc", path="/usr/sbin:/sbin")
     if program is None:
         raise OSError("the program tc is not there")
     try:
         done = subprocess.run(
-            [program, "-batch", "-"], input="\n".join(lines) + "\n", capture_output=True, text=True, timeout=stretch(TC_LIMIT_S)
+            [program, "-batch", "-"], input="\n".join(lines) + "\n", capture_output=True, text=True, timeout=scale_timeout(TC_TIMEOUT_S)
         )
     except subprocess.TimeoutExpired:
-        raise OSError(f"tc did not end within {stretch(TC_LIMIT_S):g} s") from None
+        raise OSError(f"tc did not end within {scale_timeout(TC_TIMEOUT_S):g} s") from None
     if done.returncode:
         raise OSError(f"tc: {' '.join(done.stderr.split())[:300]}")
 
 
-def _show(port: str) -> list[dict[str, Any]]:
+def _list_qdiscs(port: str) -> list[dict[str, Any]]:
     program = shutil.which("tc") or shutil.which("tc", path="/usr/sbin:/sbin") or "tc"
     try:
         done = subprocess.run(
-            [program, "-s", "-j", "qdisc", "show", "dev", port], capture_output=True, text=True, timeout=stretch(TC_LIMIT_S)
+            [program, "-s", "-j", "qdisc", "show", "dev", port], capture_output=True, text=True, timeout=scale_timeout(TC_TIMEOUT_S)
         )
     except subprocess.TimeoutExpired:
-        raise OSError(f"tc did not end within {stretch(TC_LIMIT_S):g} s") from None
+        raise OSError(f"tc did not end within {scale_timeout(TC_TIMEOUT_S):g} s") from None
     found: list[dict[str, Any]] = json.loads(done.stdout or "[]") if not done.returncode else []
     return found
 
 
-def root_of(run: str) -> str:
+def root_handle(run: str) -> str:
     """Return the handle of a run's root qdisc, by which the run recognises it."""
     return f"{FIRST_HANDLE + zlib.crc32(run.encode()) % 256:x}:"
 
 
-def is_on(port: str, run: str) -> bool:
+def is_installed(port: str, run: str) -> bool:
     """Return True if the run's qdisc is installed on the port."""
-    return any(each.get("handle") == root_of(run) for each in _show(port))
+    return any(each.get("handle") == root_handle(run) for each in _list_qdiscs(port))
 
 
-def words(quality: Quality) -> str:
+def netem_arguments(quality: Quality) -> str:
     """Return the netem arguments for a quality. Correlated loss becomes a two-state chain, because netem's correlation changes the mean."""
     arguments = f"limit {LIMIT_PACKETS}"
     if quality.delay_ms or quality.jitter_ms:
@@ -87,30 +87,30 @@ def words(quality: Quality) -> str:
     return arguments + (f" rate {quality.rate_kbit:g}kbit" if quality.rate_kbit else "")
 
 
-def commands(port: str, root: str, number: int, pair: AddressPair, quality: Quality) -> list[str]:
+def pair_commands(port: str, root: str, number: int, pair: AddressPair, quality: Quality) -> list[str]:
     """Return the tc commands that create one pair's class, queue and filter on a port."""
     source, destination = pair
     protocol, match, size = ("ipv6", "ip6", 128) if ":" in source else ("ip", "ip", 32)
     class_id = f"{root}{number:x}"
     return [
         f"class add dev {port} parent {root} classid {class_id} htb rate {UNLIMITED} quantum 60000",
-        f"qdisc add dev {port} parent {class_id} netem {words(quality)}",
+        f"qdisc add dev {port} parent {class_id} netem {netem_arguments(quality)}",
         f"filter add dev {port} parent {root} protocol {protocol} prio {number} u32"
         f" match {match} src {source}/{size} match {match} dst {destination}/{size} flowid {class_id}",
     ]
 
 
-def remove(port: str, root: str) -> None:
+def remove_qdisc(port: str, root: str) -> None:
     """Remove the port's root qdisc if it is ours."""
-    if not any(each.get("handle") == root for each in _show(port)):
+    if not any(each.get("handle") == root for each in _list_qdiscs(port)):
         return
     with contextlib.suppress(OSError):
-        _tc([f"qdisc del dev {port} root"])
-    if any(each.get("handle") == root for each in _show(port)):
+        _run_tc([f"qdisc del dev {port} root"])
+    if any(each.get("handle") == root for each in _list_qdiscs(port)):
         raise OSError(f"netem is still on {port}")
 
 
-UNDO["netem"] = remove
+UNDO_FUNCTIONS["netem"] = remove_qdisc
 
 
 class Netem:
@@ -120,16 +120,16 @@ class Netem:
     by_port = True
 
     def __init__(self, run: str, ledger: Ledger) -> None:
-        self._root, self._ledger = root_of(run), ledger
-        self._ports: dict[Place, dict[AddressPair, Quality]] = {}
+        self._root, self._ledger = root_handle(run), ledger
+        self._ports: dict[PortId, dict[AddressPair, Quality]] = {}
         self._earlier_counts: dict[AddressPair, dict[str, int]] = {}  # counts of queues that were replaced when another pair changed
 
-    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:
         """Replace the set of degraded pairs, leaving ports whose pairs are unchanged alone.
 
         Raise OSError on failure. The refused port then has none of our queues, and other ports may already have their new ones.
         """
-        wanted: dict[Place, dict[AddressPair, Quality]] = {}
+        wanted: dict[PortId, dict[AddressPair, Quality]] = {}
         for pair, each in degraded.items():
             wanted.setdefault((each.destination.name, each.destination.number), {})[pair] = each.quality
         stale = [port for port, pairs in self._ports.items() if wanted.get(port) != pairs]
@@ -142,24 +142,24 @@ class Netem:
         for port in wanted.keys() - self._ports.keys():
             self._install_port(port, wanted[port])
 
-    def _install_port(self, port: Place, pairs: dict[AddressPair, Quality]) -> None:
+    def _install_port(self, port: PortId, pairs: dict[AddressPair, Quality]) -> None:
         """Create all of a port's queues, or none."""
         name = port[0]
         self._ledger.record_change("netem", name, self._root)
-        remove(name, self._root)
+        remove_qdisc(name, self._root)
         lines = [f"qdisc add dev {name} root handle {self._root} htb"]
         for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
-            lines += commands(name, self._root, number, pair, quality)
+            lines += pair_commands(name, self._root, number, pair, quality)
         try:
-            _tc(lines)
+            _run_tc(lines)
         except OSError:  # tc stops at the first refused line, after carrying out those before it
             self._clear(port)
             raise
         self._ports[port] = pairs
 
-    def _clear(self, port: Place) -> None:
+    def _clear(self, port: PortId) -> None:
         self._ports.pop(port, None)
-        remove(port[0], self._root)
+        remove_qdisc(port[0], self._root)
         self._ledger.record_undone("netem", port[0])
 
     def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
@@ -172,7 +172,7 @@ class Netem:
         """Return netem's packet counters for each pair. Those of corrupted, duplicated and reordered packets are estimates."""
         found = dict(self._earlier_counts)
         for (port, _), pairs in self._ports.items():
-            qdiscs = {each.get("parent"): each for each in _show(port) if each.get("kind") == "netem"}
+            qdiscs = {each.get("parent"): each for each in _list_qdiscs(port) if each.get("kind") == "netem"}
             for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
                 each = qdiscs.get(f"{self._root}{number:x}", {})
                 passed, lost = int(each.get("packets", 0)), int(each.get("drops", 0))

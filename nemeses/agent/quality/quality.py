@@ -13,7 +13,7 @@ from collections.abc import Iterable
 from random import Random
 from typing import Any, NamedTuple
 
-QUEUE_S = 1.0  # a rate-limited link queues one second of traffic and drops the rest
+MAX_QUEUE_S = 1.0  # a rate-limited link queues one second of traffic and drops the rest
 MAC_BYTES = 14  # the Ethernet header is never corrupted: a misdirected frame would be a different fault
 
 
@@ -34,24 +34,24 @@ class Quality(NamedTuple):
     rate_kbit: float = 0.0  # 0: no limit
 
 
-CHANCES = ("loss", "duplicate", "reorder", "corrupt")
+PROBABILITY_FIELDS = ("loss", "duplicate", "reorder", "corrupt")
 
 
-def quality_of(given: dict[str, Any]) -> Quality:
+def parse_quality(given: dict[str, Any]) -> Quality:
     """Build a Quality from JSON data. Raise ValueError for an invalid number."""
     quality = Quality(**{key: float(value) for key, value in given.items()})
-    if not all(0 <= getattr(quality, name) <= 1 for name in (*CHANCES, "correlation")):
+    if not all(0 <= getattr(quality, name) <= 1 for name in (*PROBABILITY_FIELDS, "correlation")):
         raise ValueError("a chance lies between 0 and 1")
     if min(quality.delay_ms, quality.jitter_ms, quality.rate_kbit) < 0:
         raise ValueError("a delay, a jitter or a rate is not below 0")
     return quality
 
 
-def combined(qualities: Iterable[Quality]) -> Quality:
+def combine_qualities(qualities: Iterable[Quality]) -> Quality:
     """Combine several faults on one link: delays add up, probabilities are independent, and the lowest rate applies."""
     all_qualities = list(qualities)
     chances = {}
-    for name in CHANCES:
+    for name in PROBABILITY_FIELDS:
         unaffected = 1.0
         for each in all_qualities:
             unaffected *= 1 - getattr(each, name)
@@ -65,7 +65,7 @@ def combined(qualities: Iterable[Quality]) -> Quality:
     )
 
 
-class Dice:
+class CorrelatedCoin:
     """A callable that returns True with probability `chance`. With probability `correlation`, it repeats its last result instead."""
 
     def __init__(self, chance: float, correlation: float, rng: Random) -> None:
@@ -78,13 +78,13 @@ class Dice:
         return self._last
 
 
-class Line:
+class LinkModel:
     """Applies a Quality to the frames of one directed link, and counts what it did."""
 
     def __init__(self, quality: Quality, rng: Random) -> None:
         self.quality, self._rng = quality, rng
         self._should_drop, self._should_duplicate, self._should_skip_delay, self._should_corrupt = (
-            Dice(getattr(quality, name), quality.correlation, rng) for name in CHANCES
+            CorrelatedCoin(getattr(quality, name), quality.correlation, rng) for name in PROBABILITY_FIELDS
         )
         self._link_free_at = self._last_delivery = 0.0
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
@@ -126,7 +126,7 @@ class Line:
     def _transmit(self, size: int, now: float) -> float | None:
         """Return when the frame's last bit leaves the rate-limited link, or None if the queue is full."""
         begin = max(self._link_free_at, now)
-        if begin - now > QUEUE_S:
+        if begin - now > MAX_QUEUE_S:
             return None
         self.counts["limited"] += 1
         self._link_free_at = begin + size * 8 / (self.quality.rate_kbit * 1e3)

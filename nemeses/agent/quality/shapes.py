@@ -12,16 +12,16 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
-from ..links.cuts import in_place, waits_for
+from ..links.cuts import is_verified, down_node_message
 from ..links.other_harnesses import OtherHarnesses
-from ..network.nft import AddressPair, NftError, plain
-from ..network.ports import Port, no_port, ports_of
-from ..network.probe import Path, can_probe
-from .measure import enough, measure, misfit, not_whole, train_for
-from .quality import Quality, combined, quality_of
-from .userspace import Degraded
+from ..network.nft import AddressPair, NftError, normalize_address
+from ..network.ports import Port, no_port_error, ports_of
+from ..network.probe import ProbePath, can_probe
+from .measure import is_conclusive, measure, describe_mismatch, describe_unhealthy, burst_for
+from .quality import Quality, combine_qualities, parse_quality
+from .userspace import DegradedLink
 
-EXERCISED = {  # Quality field -> the counter that shows its effect on the nodes' own packets
+COUNTER_BY_EFFECT = {  # Quality field -> the counter that shows its effect on the nodes' own packets
     "delay_ms": "delayed",
     "jitter_ms": "delayed",
     "loss": "lost",
@@ -32,7 +32,7 @@ EXERCISED = {  # Quality field -> the counter that shows its effect on the nodes
 }
 
 
-class Mechanism(Protocol):
+class ShapingMechanism(Protocol):
     """A way of degrading links."""
 
     by_port: bool  # True if it takes over all traffic to a port, so that only one run can use it there
@@ -42,7 +42,7 @@ class Mechanism(Protocol):
         """The name of the mechanism in use."""
         ...
 
-    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:
         """Replace the set of degraded pairs. Raise OSError on failure."""
         ...
 
@@ -71,7 +71,7 @@ class Shape(NamedTuple):
 class Shapes:
     """Manages the degraded links of one run."""
 
-    def __init__(self, way: Mechanism, cut_now: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
+    def __init__(self, way: ShapingMechanism, cut_now: Callable[[], set[AddressPair]], others: OtherHarnesses) -> None:
         self._backend, self._blocked_by_us, self._others = way, cut_now, others
         self._dropped: set[AddressPair] = set()  # pairs that we do not deliver because other harnesses block them
         self._faults: dict[str, Shape] = {}
@@ -82,12 +82,12 @@ class Shapes:
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
         """Degrade these directed pairs of nodes with the quality `given`, and return the evidence (see `plane.py`)."""
         try:
-            quality = quality_of(given)
+            quality = parse_quality(given)
         except (TypeError, ValueError) as error:
             return {"mechanism": self._backend.mechanism, "in_place": False, "why": str(error), "pairs": []}
         self._update_nodes(places)
         why_not = {pair: self._unavailable_reason(*pair) for pair in pairs}
-        waits = {pair: wait_reason for pair, why in why_not.items() if why and (wait_reason := waits_for(places, *pair))}
+        waits = {pair: wait_reason for pair, why in why_not.items() if why and (wait_reason := down_node_message(places, *pair))}
         possible = tuple(pair for pair in pairs if not why_not[pair] or pair in waits)
         start = time.monotonic()
         if len(possible) > len(waits):
@@ -106,10 +106,10 @@ class Shapes:
                 pair["waits"] = pair.pop("why")
         if token in self._faults:
             self._faults[token].base.update(self._backend.counts())  # so that our own probes are not counted
-        reasons = [pair["why"] for pair in results if pair.get("why")] or ([] if in_place(results) else list(waits.values()))
+        reasons = [pair["why"] for pair in results if pair.get("why")] or ([] if is_verified(results) else list(waits.values()))
         evidence = {
             "mechanism": self._backend.mechanism,
-            "in_place": in_place(results),
+            "in_place": is_verified(results),
             "quality": {key: value for key, value in quality._asdict().items() if value},
             "pairs": results,
             "took_ms": round(took_ms, 2),
@@ -135,8 +135,8 @@ class Shapes:
         measurements, _ = measure(
             dict.fromkeys([path for path in paths if (path.source, path.destination) not in self._all_blocked()], Quality())
         )
-        reasons = [not_whole(f"{path.source} to {path.destination}", found) for path, found in measurements.items()]
-        expected_counters = {EXERCISED[name] for name, value in shape.quality._asdict().items() if value and name in EXERCISED}
+        reasons = [describe_unhealthy(f"{path.source} to {path.destination}", found) for path, found in measurements.items()]
+        expected_counters = {COUNTER_BY_EFFECT[name] for name, value in shape.quality._asdict().items() if value and name in COUNTER_BY_EFFECT}
         exercised = any(pair["packets"].get(name) for pair in results for name in expected_counters) and not interruption
         evidence: dict[str, Any] = {
             "exercised": exercised,
@@ -241,7 +241,7 @@ class Shapes:
     def _address_pairs(self, source: str, destination: str) -> list[AddressPair]:
         """Return the address pairs of two nodes on the networks that they share."""
         ours, theirs = self._places[source]["addresses"], self._places[destination]["addresses"]
-        every = [(plain(a), plain(b)) for m, a in ours for n, b in theirs if m == n]
+        every = [(normalize_address(a), normalize_address(b)) for m, a in ours for n, b in theirs if m == n]
         return [(a, b) for a, b in every if (":" in a) == (":" in b)]
 
     def _unavailable_reason(self, source: str, destination: str) -> str:
@@ -254,10 +254,10 @@ class Shapes:
         for pair in pairs:
             for node, address in zip((source, destination), pair):
                 if address not in self._ports[node]:
-                    return f"{source} and {destination}: {no_port(address).strerror}"
+                    return f"{source} and {destination}: {no_port_error(address).strerror}"
         return ""
 
-    def _desired_state(self) -> dict[AddressPair, Degraded]:
+    def _desired_state(self) -> dict[AddressPair, DegradedLink]:
         found: dict[AddressPair, list[Quality]] = {}
         ends: dict[AddressPair, tuple[Port, Port]] = {}
         for shape in self._faults.values():
@@ -267,11 +267,11 @@ class Shapes:
                     if mine is not None and other is not None:  # a node that is down has no port; `reapply` is called after its restart
                         found.setdefault((a, b), []).append(shape.quality)
                         ends[a, b] = (mine, other)
-        return {pair: Degraded(combined(qualities), *ends[pair]) for pair, qualities in found.items()}
+        return {pair: DegradedLink(combine_qualities(qualities), *ends[pair]) for pair, qualities in found.items()}
 
-    def _paths(self, source: str, destination: str) -> list[Path]:
+    def _paths(self, source: str, destination: str) -> list[ProbePath]:
         ours, theirs = self._places[source]["netns"], self._places[destination]["netns"]
-        return [Path(a, b, ours, theirs) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)]
+        return [ProbePath(a, b, ours, theirs) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)]
 
     def _verify(self, pairs: list[tuple[str, str]], why_not: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
         wanted, cut = self._desired_state(), self._all_blocked()
@@ -284,9 +284,9 @@ class Shapes:
             why = why_not[source, destination]
             mine = [path for path in paths[source, destination] if path in measurements]
             for path in mine:
-                why = why or misfit(qualities[path], train_for(qualities[path]), measurements[path])
+                why = why or describe_mismatch(qualities[path], burst_for(qualities[path]), measurements[path])
             why = why or next((failed[path] for path in paths[source, destination] if path in failed), "")
-            is_probed = all(enough(train_for(qualities[path]), qualities[path]) for path in mine) and bool(mine)
+            is_probed = all(is_conclusive(burst_for(qualities[path]), qualities[path]) for path in mine) and bool(mine)
             measured = {"measured": measurements[mine[0]].summary()} if mine else {}
             results.append(
                 {**pair, "in_place": not why, "proof": "probe" if is_probed else "rule", **measured, **({"why": why} if why else {})}

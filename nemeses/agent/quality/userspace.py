@@ -14,16 +14,16 @@ import socket
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple, Protocol
 
-from ..busy import stretch
+from ..busy import scale_timeout
 from ..network.nft import AddressPair
 from ..network.ports import Port
-from .forwarder import run
+from .forwarder import run_forwarder
 from .quality import Quality
 
-ANSWER_LIMIT_S = 5.0
+REPLY_TIMEOUT_S = 5.0
 
 
-class Degraded(NamedTuple):
+class DegradedLink(NamedTuple):
     """The quality of one directed address pair, and the bridge ports of its two nodes."""
 
     quality: Quality
@@ -31,7 +31,7 @@ class Degraded(NamedTuple):
     destination: Port
 
 
-class Hold(Protocol):
+class Interceptor(Protocol):
     """Keeps the original frames of degraded pairs from reaching their destinations."""
 
     name: str
@@ -51,21 +51,21 @@ class Hold(Protocol):
         ...
 
 
-class Userspace:
+class UserspaceShaper:
     """The userspace mechanism for degrading links. It controls one forwarder process, which is forked on first use."""
 
     by_port = False
 
-    def __init__(self, hold: Hold) -> None:
+    def __init__(self, hold: Interceptor) -> None:
         self._interceptor = hold
         self.mechanism = f"userspace netem (packet sockets; originals held by {hold.name})"
         self._pipe: socket.socket | None = None
         self._pid = 0
         self._buffer = b""
-        self._degraded: dict[AddressPair, Degraded] = {}
+        self._degraded: dict[AddressPair, DegradedLink] = {}
         self._blocked: set[AddressPair] = set()
 
-    def set_degraded(self, degraded: dict[AddressPair, Degraded]) -> None:
+    def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:
         """Replace the set of degraded pairs. Frames may be lost for a few milliseconds. Raise OSError on failure."""
         if degraded and self._pipe is None:
             self._start()
@@ -143,19 +143,19 @@ class Userspace:
 
     def _start(self) -> None:
         parent_end, child_end = socket.socketpair()
-        parent_end.settimeout(stretch(ANSWER_LIMIT_S))
+        parent_end.settimeout(scale_timeout(REPLY_TIMEOUT_S))
         self._pid = os.fork()
         if self._pid == 0:
             try:
-                _let_go(child_end.fileno())
-                run(child_end)
+                _close_inherited_fds(child_end.fileno())
+                run_forwarder(child_end)
             finally:
                 os._exit(0)
         child_end.close()
         self._pipe = parent_end
 
 
-def _let_go(keep: int) -> None:
+def _close_inherited_fds(keep: int) -> None:
     """Close all inherited descriptors except `keep`, so that the agent's pipes close when the agent exits."""
     devnull = os.open("/dev/null", os.O_RDWR)
     for number in (0, 1, 2):

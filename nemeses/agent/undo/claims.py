@@ -31,15 +31,15 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from ..errors import describe
-from .kinds import GONE, KINDS, Entry, Kind
-from .shared_record import Content, Record
+from ..errors import format_error
+from .kinds import GONE_ERRORS, KINDS, Entry, ValueKind
+from .shared_record import RecordContent, SharedRecord
 
-HALF_DONE_S = 0.02  # time for the owner to finish a change that spans two files
+OWNER_SETTLE_S = 0.02  # time for the owner to finish a change that spans two files
 GRACE_S = 4.0  # extra time after a lease expires, so that the dead run's own watchdog can clean up first
 
 
-class Taken(NamedTuple):
+class ClaimResult(NamedTuple):
     """The result of claiming a value.
 
     `was` is the original, `value` the value now set, `others` the other runs that claim it, and `why` the reason for a failure, or "".
@@ -51,7 +51,7 @@ class Taken(NamedTuple):
     why: str = ""
 
 
-class Dropped(NamedTuple):
+class ReleaseResult(NamedTuple):
     """The result of releasing a claim.
 
     `value` is the value now set, `others` the runs that still claim it, `owners` whether its owner changed it meanwhile, and `why` the
@@ -78,9 +78,9 @@ class Claims:
 
     def configure(self, run: str, lease_s: float, place: str = "") -> None:
         """Set the run id, the duration of its lease, and the record's location ("" for the default, shared one)."""
-        self.run, self.lease_s, self.record = run, lease_s, Record(place)
+        self.run, self.lease_s, self.record = run, lease_s, SharedRecord(place)
 
-    def acquire(self, kind: str, wants: Mapping[str, Any]) -> dict[str, Taken]:
+    def acquire(self, kind: str, wants: Mapping[str, Any]) -> dict[str, ClaimResult]:
         """Claim values of one kind and apply the combined claims. `wants` maps each key to what this run requests.
 
         Return the results by key, omitting values that no longer exist.
@@ -96,27 +96,27 @@ class Claims:
             entries, values = content["things"], {}
             for where, want in wants.items():
                 try:
-                    entry, changed = _look(value_kind, where, entries)
+                    entry, changed = _refresh_entry(value_kind, where, entries)
                 except Exception as error:
-                    results[where] = Taken(None, None, (), describe(error))
+                    results[where] = ClaimResult(None, None, (), format_error(error))
                     continue
                 if entry is not None:
                     changed = changed or entry["by"].get(self.run) != want
                     entry["by"][self.run] = want
-                    values[where] = _plan(value_kind, entry, changed)
+                    values[where] = _plan_value(value_kind, entry, changed)
             # Write-ahead: the originals and the planned values are in the record before any value changes.
             self.record.save(content)
             for where, value in values.items():
                 entry = entries[f"{kind} {where}"]
                 others = tuple(sorted(set(entry["by"]) - {self.run}))
-                why = _put(value_kind, where, entries, value)
+                why = _write_value(value_kind, where, entries, value)
                 if why is not None:
-                    results[where] = Taken(entry["was"], value, others, why)
+                    results[where] = ClaimResult(entry["was"], value, others, why)
         return results
 
-    def _claims_in_force(self, value_kind: Kind, wants: Mapping[str, Any]) -> dict[str, Taken]:
+    def _claims_in_force(self, value_kind: ValueKind, wants: Mapping[str, Any]) -> dict[str, ClaimResult]:
         """Return the requested claims that are already in force, stopping at the first one that is not."""
-        entries, found = self.record.read()["things"], dict[str, Taken]()
+        entries, found = self.record.read()["things"], dict[str, ClaimResult]()
         for where, want in wants.items():
             entry = entries.get(f"{value_kind.name} {where}")
             # Two values in "ours" mean that a write failed or was interrupted.
@@ -127,10 +127,10 @@ class Claims:
                     break
             except Exception:
                 break
-            found[where] = Taken(entry["was"], entry["ours"][0], tuple(sorted(set(entry["by"]) - {self.run})))
+            found[where] = ClaimResult(entry["was"], entry["ours"][0], tuple(sorted(set(entry["by"]) - {self.run})))
         return found
 
-    def release(self, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
+    def release(self, kind: str, places: Iterable[str]) -> dict[str, ReleaseResult]:
         """Release this run's claims on these keys, leaving other runs' claims in force.
 
         Return the results by key, omitting values that no longer exist.
@@ -149,7 +149,7 @@ class Claims:
         run = self.run if run is None else run
         restored: list[str] = []
         failures: list[str] = []
-        if not _concerns(self.record.read(), run):
+        if not _needs_cleanup(self.record.read(), run):
             return restored, failures
         with self.record.transaction() as content:
             by_kind: dict[str, list[str]] = {}
@@ -184,7 +184,7 @@ class Claims:
             with self.record.transaction() as content:
                 self._extend_lease(content)
                 if len(content["things"]) > 2 * self._prune_threshold:
-                    _tidy(content["things"])
+                    _prune_entries(content["things"])
                     self._prune_threshold = max(100, len(content["things"]))
         for run in dead:
             self.release_all(run)
@@ -201,7 +201,7 @@ class Claims:
     def own_claims(self, *kinds: str) -> list[tuple[str, str, Any]]:
         """Return (kind, key, request) for each of this run's claims of these kinds whose value still exists."""
         found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._entries() if self.run in entry["by"]]
-        return [each for each in found if each[0] in kinds and _there(KINDS[each[0]], each[1])]
+        return [each for each in found if each[0] in kinds and _exists(KINDS[each[0]], each[1])]
 
     def foreign_claims(self) -> list[tuple[str, str, list[str]]]:
         """Return (kind, key, run ids) for each value that other runs claim."""
@@ -233,23 +233,23 @@ class Claims:
         """Return what other live runs have announced under the topic `what`, by run id."""
         return self._announced(self.record.read(), what)
 
-    def _announced(self, content: Content, what: str) -> dict[str, Any]:
+    def _announced(self, content: RecordContent, what: str) -> dict[str, Any]:
         now = time.monotonic()
         found = {run: run_info for run, run_info in content["runs"].items() if what in run_info and run != self.run}
         return {run: run_info[what] for run, run_info in found.items() if run_info["until"] + GRACE_S > now}
 
-    def _extend_lease(self, content: Content) -> None:
+    def _extend_lease(self, content: RecordContent) -> None:
         self._has_lease = True
         content["runs"].setdefault(self.run, {})["until"] = time.monotonic() + self.lease_s
 
-    def _drop_unused_lease(self, content: Content) -> None:
+    def _drop_unused_lease(self, content: RecordContent) -> None:
         """Remove this run's lease if it has no claims and no announcements left."""
         run_info = content["runs"].get(self.run, {})
         if not set(run_info) - {"until"} and not any(self.run in entry["by"] for entry in content["things"].values()):
             content["runs"].pop(self.run, None)
             self._has_lease = False
 
-    def _release(self, content: Content, run: str, kind: str, places: Iterable[str]) -> dict[str, Dropped]:
+    def _release(self, content: RecordContent, run: str, kind: str, places: Iterable[str]) -> dict[str, ReleaseResult]:
         """Release a run's claims on these keys, and write the values that result. The caller holds the record's lock."""
         value_kind, entries = KINDS[kind], content["things"]
         values: dict[str, Any] = {}
@@ -260,13 +260,13 @@ class Claims:
             known = entries[f"{kind} {where}"]
             wanted[where] = known["by"].pop(run, None)
             try:
-                entry, _ = _look(value_kind, where, entries)
+                entry, _ = _refresh_entry(value_kind, where, entries)
             except Exception:  # the value is unreadable; the attempt to write it reports why
                 entry = known
             if entry is None:
                 ended[where] = known  # the process is gone, but its children may have inherited the value
             else:
-                values[where] = _plan(value_kind, entry, True)
+                values[where] = _plan_value(value_kind, entry, True)
         # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
         # restoring.
         self.record.save(content)
@@ -274,7 +274,7 @@ class Claims:
         for where, value in values.items():
             entry = entries[f"{kind} {where}"]
             others, previous_values = tuple(sorted(entry["by"])), list(entry["ours"])
-            why = _put(value_kind, where, entries, value)
+            why = _write_value(value_kind, where, entries, value)
             if why:
                 if wanted[where] is not None:  # otherwise the entry has no claims, which also causes a retry
                     entry["by"][run] = wanted[where]  # put the claim back, so that the next cleanup retries
@@ -283,18 +283,18 @@ class Claims:
                 ended[where] = {**entry, "ours": previous_values}
                 entries.pop(f"{kind} {where}", None)
             if why is not None:
-                results[where] = Dropped(value, others, bool(entry.get("owners")), why)
+                results[where] = ReleaseResult(value, others, bool(entry.get("owners")), why)
         for where, why in value_kind.restore_children(ended, entries).items() if ended else ():
-            results[where] = Dropped(None, (), False, why)
+            results[where] = ReleaseResult(None, (), False, why)
         return results
 
 
-def _concerns(content: Content, run: str) -> bool:
+def _needs_cleanup(content: RecordContent, run: str) -> bool:
     """Return True if the record has a lease or claim of this run, or an entry left from an interrupted restore."""
     return run in content["runs"] or any(run in entry["by"] or not entry["by"] for entry in content["things"].values())
 
 
-def _look(value_kind: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
+def _refresh_entry(value_kind: ValueKind, where: str, entries: dict[str, Entry]) -> tuple[Entry | None, bool]:
     """Create or update the entry for a value. Return (the entry, whether the value must be recomputed).
 
     The entry is None if the value no longer exists.
@@ -308,16 +308,16 @@ def _look(value_kind: Kind, where: str, entries: dict[str, Entry]) -> tuple[Entr
         elif value_kind.watched and entry["ours"] and now not in (entry["was"], *entry["ours"]):
             # No harness set this value, so its owner did. Wait in case the owner is about to write a second file of the same
             # control group, then adopt the result as the new original.
-            time.sleep(HALF_DONE_S)
+            time.sleep(OWNER_SETTLE_S)
             entry["was"], entry["owners"] = value_kind.read(where), True
             return entry, True
-    except GONE:
+    except GONE_ERRORS:
         entries.pop(key, None)
         return None, False
     return entry, not entry["ours"]
 
 
-def _plan(value_kind: Kind, entry: Entry, changed: bool) -> Any:
+def _plan_value(value_kind: ValueKind, entry: Entry, changed: bool) -> Any:
     """Return the value to set, and add it to the entry's "ours". Without claims, that is the original."""
     value = entry["was"]
     if entry["by"]:
@@ -327,47 +327,47 @@ def _plan(value_kind: Kind, entry: Entry, changed: bool) -> Any:
     return value
 
 
-def _put(value_kind: Kind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
+def _write_value(value_kind: ValueKind, where: str, entries: dict[str, Entry], value: Any) -> str | None:
     """Write a value unless it is already set. Return "" on success, the reason on failure, or None if it no longer exists."""
     key = f"{value_kind.name} {where}"
     try:
         if value is not None and value_kind.read(where) != value:
             value_kind.write(where, value)
         entries[key]["ours"] = [value]
-    except GONE:
+    except GONE_ERRORS:
         entries.pop(key, None)
         return None
     except Exception as error:
-        return describe(error)
+        return format_error(error)
     return ""
 
 
-def _there(value_kind: Kind, where: str) -> bool:
+def _exists(value_kind: ValueKind, where: str) -> bool:
     try:
         value_kind.read(where)
-    except GONE:
+    except GONE_ERRORS:
         return False
     except OSError:
         return True
     return True
 
 
-def _tidy(entries: dict[str, Entry]) -> None:
+def _prune_entries(entries: dict[str, Entry]) -> None:
     """Remove the entries of values that no longer exist."""
     for key in list(entries):
         kind, _, where = key.partition(" ")
-        if kind in KINDS and not _there(KINDS[kind], where):
+        if kind in KINDS and not _exists(KINDS[kind], where):
             del entries[key]
 
 
-class Released(NamedTuple):
+class ReleaseSummary(NamedTuple):
     """Messages about released claims: what could not be restored (`left`), and notes on the rest."""
 
     left: list[str]
     notes: list[str]
 
 
-def released(node: str, *ended: Mapping[str, Dropped], still: str = "limits it") -> Released:
+def summarize_release(node: str, *ended: Mapping[str, ReleaseResult], still: str = "limits it") -> ReleaseSummary:
     """Summarize the results of releasing a node's claims. `still` completes the note "another harness still ..."."""
     all_results = [dropped for each in ended for dropped in each.values()]
     failures = [f"{node}: {dropped.why}" for dropped in all_results if dropped.why]
@@ -375,4 +375,4 @@ def released(node: str, *ended: Mapping[str, Dropped], still: str = "limits it")
     notes = [f"another harness (run {', '.join(others)}) still {still}"] if others else []
     if any(dropped.owners for dropped in all_results):
         notes.append("its owner set another limit meanwhile" + ("" if others else ", which is in force now"))
-    return Released(failures, notes)
+    return ReleaseSummary(failures, notes)

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-GONE = (FileNotFoundError, ProcessLookupError)
+GONE_ERRORS = (FileNotFoundError, ProcessLookupError)
 Entry = dict[str, Any]  # {"was": the original, "ours": values that a harness may have set, "by": {run: its request}}
 
 
-class Kind:
+class ValueKind:
     """A kind of value that harnesses can claim (see `claims.py`).
 
     The key `where` identifies one value for as long as it exists. After that, the methods raise one of GONE_ERRORS.
@@ -47,9 +47,9 @@ class Kind:
         return f"{self.name} of {where}"
 
 
-KINDS: dict[str, Kind] = {}
+KINDS: dict[str, ValueKind] = {}
 
 
-def register(kind: Kind) -> None:
+def register_kind(kind: ValueKind) -> None:
     """Register a kind, so that agents, watchdogs and `heal` can restore its values."""
     KINDS[kind.name] = kind

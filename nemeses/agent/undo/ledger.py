@@ -20,8 +20,8 @@ import json
 import os
 from typing import Any
 
-from ..errors import describe
-from .changes import UNDO
+from ..errors import format_error
+from .changes import UNDO_FUNCTIONS
 from .claims import Claims
 
 
@@ -79,15 +79,15 @@ class Ledger:
         try:
             return self.claims.release_all()[1]
         except Exception as error:
-            return [describe(error)]
+            return [format_error(error)]
 
     def _undo_changes(self) -> list[str]:
         failures = []
         # Newest first, because a later change may depend on an earlier one.
         for (kind, key), how in reversed(list(self.changes.items())):
             try:
-                UNDO[kind](key, how)
+                UNDO_FUNCTIONS[kind](key, how)
                 self.changes.pop((kind, key), None)
             except Exception as error:  # one failure must not keep the older changes in effect
-                failures.append(f"{kind} of {key} was not undone: {describe(error)}")
+                failures.append(f"{kind} of {key} was not undone: {format_error(error)}")
         return failures

@@ -26,36 +26,36 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from ..busy import stretch
+from ..busy import scale_timeout
 
-SHARED = "/dev/shm"
+SHARED_MEMORY = "/dev/shm"
 HOST = "host"
-LOCK_S = 6.0  # a process that hangs while holding the lock is killed by its watchdog after one lease
-AGAIN_S = 0.002
-Content = dict[str, Any]  # {"runs": {run: {"until": ..., topic: announcement}}, "things": {"KIND KEY": entry}}
+LOCK_TIMEOUT_S = 6.0  # a process that hangs while holding the lock is killed by its watchdog after one lease
+LOCK_RETRY_S = 0.002
+RecordContent = dict[str, Any]  # {"runs": {run: {"until": ..., topic: announcement}}, "things": {"KIND KEY": entry}}
 
 
-def shared_place(by_network: bool = False) -> str:
+def shared_folder(by_network: bool = False) -> str:
     """Return the folder shared by all agents that may affect the same processes.
 
     Without shared memory, only the agents in one container share it. With `by_network`, each network namespace gets its own folder: a run
     has an agent on each ssh host, and several such hosts may be namespaces of one machine.
     """
     namespace_ids = "-".join(str(os.stat(f"/proc/self/ns/{space}").st_ino) for space in (("pid", "net") if by_network else ("pid",)))
-    parent = SHARED if os.access(SHARED, os.W_OK) else tempfile.gettempdir()
+    parent = SHARED_MEMORY if os.access(SHARED_MEMORY, os.W_OK) else tempfile.gettempdir()
     return f"{parent}/splitbrain-{os.geteuid()}-{namespace_ids}"
 
 
-class Record:
+class SharedRecord:
     """The record in the folder `place`. "" selects the default shared folder, and HOST the one for this ssh host alone."""
 
     def __init__(self, place: str = "") -> None:
-        self.place = shared_place(place == HOST) if place in ("", HOST) else place
+        self.place = shared_folder(place == HOST) if place in ("", HOST) else place
         self._file = f"{self.place}/record"
         self._cached_version: tuple[int, int] = (0, 0)
-        self._content: Content = empty()
+        self._content: RecordContent = empty_content()
 
-    def read(self) -> Content:
+    def read(self) -> RecordContent:
         """Return the current content, without locking. The result is cached, so the caller must not modify it."""
         try:
             with open(self._file, "rb") as file:
@@ -64,11 +64,11 @@ class Record:
                     self._content = json.loads(file.read())
                     self._cached_version = (status.st_ino, status.st_mtime_ns)
         except FileNotFoundError:
-            self._content, self._cached_version = empty(), (0, 0)
+            self._content, self._cached_version = empty_content(), (0, 0)
         return self._content
 
     @contextlib.contextmanager
-    def transaction(self) -> Iterator[Content]:
+    def transaction(self) -> Iterator[RecordContent]:
         """Lock the record and yield its content for modification. Raise OSError on failure.
 
         Changes are saved when the block ends without an exception. Call `save` to write them earlier.
@@ -77,9 +77,9 @@ class Record:
         try:
             try:
                 with open(self._file, "rb") as file:
-                    content: Content = json.loads(file.read())
+                    content: RecordContent = json.loads(file.read())
             except FileNotFoundError:
-                content = empty()
+                content = empty_content()
             before = json.dumps(content)
             yield content
             # An empty record is saved even if unchanged, to remove the folder that locking has created.
@@ -88,7 +88,7 @@ class Record:
         finally:
             os.close(folder)
 
-    def save(self, content: Content) -> None:
+    def save(self, content: RecordContent) -> None:
         """Write the content, or remove the record if it is empty. Call this inside `transaction`, before making a change that needs
         undoing.
         """
@@ -104,7 +104,7 @@ class Record:
 
     def _lock(self) -> int:
         """Create the folder if necessary, lock it, and return its descriptor. Closing the descriptor releases the lock."""
-        deadline = time.monotonic() + stretch(LOCK_S)
+        deadline = time.monotonic() + scale_timeout(LOCK_TIMEOUT_S)
         while True:
             with contextlib.suppress(FileExistsError):
                 os.mkdir(self.place, 0o700)
@@ -117,13 +117,13 @@ class Record:
                 # Anyone can create this folder in shared memory, and we write the values found in it, possibly as root.
                 if status.st_uid != os.geteuid() or stat.S_IMODE(status.st_mode) & 0o022:
                     raise PermissionError(1, f"{self.place} belongs to another user, who could change the values that we restore")
-                while not _taken(folder):
+                while not _try_lock(folder):
                     if time.monotonic() > deadline:
-                        raise TimeoutError(110, f"another harness has held {self.place} for {stretch(LOCK_S):g} s")
-                    time.sleep(AGAIN_S)
+                        raise TimeoutError(110, f"another harness has held {self.place} for {scale_timeout(LOCK_TIMEOUT_S):g} s")
+                    time.sleep(LOCK_RETRY_S)
                 # The previous holder may have removed the folder while we waited. A lock on a removed folder excludes nobody,
                 # so in that case start over.
-                if _same(folder, self.place):
+                if _is_same_folder(folder, self.place):
                     return folder
             except BaseException:
                 os.close(folder)
@@ -131,12 +131,12 @@ class Record:
             os.close(folder)
 
 
-def empty() -> Content:
+def empty_content() -> RecordContent:
     """Return the content of a record without claims."""
     return {"runs": {}, "things": {}}
 
 
-def _taken(folder: int) -> bool:
+def _try_lock(folder: int) -> bool:
     """Try to lock the folder without blocking, and return True on success."""
     try:
         fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -145,7 +145,7 @@ def _taken(folder: int) -> bool:
     return True
 
 
-def _same(folder: int, place: str) -> bool:
+def _is_same_folder(folder: int, place: str) -> bool:
     """Return True if the path `place` still refers to the open folder."""
     try:
         at_path = os.stat(place)

@@ -29,7 +29,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def sell(offer: str, order: str, found: Offer, deadline: float) -> int:
         """Claim a free unit for this order and return it."""
-        for unit in sorted(found.free, key=lambda unit: wish(order, unit)):
+        for unit in sorted(found.free, key=lambda unit: unit_preference(order, unit)):
             if await claim(f"{offer}/{unit}", order, deadline) == order:
                 return unit
         raise Failure(f"{offer} is sold out", definite=True)
@@ -61,7 +61,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     node.shared.update(selling=sell, opening=claim_terms)
 
 
-def wish(order: str, unit: int) -> bytes:
+def unit_preference(order: str, unit: int) -> bytes:
     """Return the sort key of a unit in the sequence that an order tries.
 
     Concurrent orders mostly try different units. A repeated order, even at two instances at once, finds the unit that it already has before

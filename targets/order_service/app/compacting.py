@@ -13,13 +13,13 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .report import sums
+from .report import fetch_checksums
 
-ROUND_S = 2.0
+ROUND_TIMEOUT_S = 2.0
 State = dict[str, list[Any]]  # a database's copy of an offer: text of an entry -> the entry
 
 
-def together(states: list[State]) -> State:
+def union_of(states: list[State]) -> State:
     """Return the union of these copies."""
     return {text: entry for state in states for text, entry in state.items()}
 
@@ -31,11 +31,11 @@ def superseded(states: list[State]) -> set[str]:
         if states[0][text][0] == "changed":
             _, order, _, tag = states[0][text]
             newest[order] = tag if order not in newest else max(newest[order], tag)
-    changes = [(text, entry) for text, entry in together(states).items() if entry[0] == "changed"]
+    changes = [(text, entry) for text, entry in union_of(states).items() if entry[0] == "changed"]
     return {text for text, (_, order, _, tag) in changes if order in newest and tag < newest[order]}
 
 
-def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]], set[str]]) -> None:
+def compact_periodically(node: Node, interval_s: float, old: Callable[[list[State]], set[str]]) -> None:
     """Periodically compact the offers for which this instance sent entries.
 
     `old` gets the copies of the databases that answered, and returns the entries to remove.
@@ -50,10 +50,10 @@ def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]]
 
     async def compact(offer: str) -> None:
         touched.discard(offer)  # before checking it, so that concurrent writes lead to another check
-        end = time.monotonic() + ROUND_S
+        end = time.monotonic() + ROUND_TIMEOUT_S
         answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
         copies = [answer["state"] for answer in answers.values()]
-        if superseded([together(copies)]) or len(copies) < len(databases):
+        if superseded([union_of(copies)]) or len(copies) < len(databases):
             touched.add(offer)  # the removal may not arrive, the new version is not everywhere yet, or a database is down
         if obsolete := old(copies):
             await node.replicas.ask(databases, {"op": "commands", "commands": [["SREM", f"gset/{offer}", *obsolete]]}, end).all()
@@ -61,7 +61,7 @@ def in_the_background(node: Node, interval_s: float, old: Callable[[list[State]]
 
     async def mark_all() -> None:
         """Mark all offers at the start, since the instance that sent an offer's last entries may have been killed."""
-        while not (found := await sums(node)):
+        while not (found := await fetch_checksums(node)):
             pass  # no database answered within REPORT_S
         touched.update(offer for held in found.values() for offer in held)
 

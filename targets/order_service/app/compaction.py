@@ -13,7 +13,7 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .compacting import State, in_the_background, superseded
+from .compacting import State, compact_periodically, superseded
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -22,4 +22,4 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     def old(copies: list[State]) -> set[str]:
         return superseded(copies) if len(copies) == len(node.replicas.peers) else set()
 
-    in_the_background(node, float(settings["interval"]), old)
+    compact_periodically(node, float(settings["interval"]), old)

@@ -10,13 +10,13 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .compacting import State, in_the_background, superseded, together
+from .compacting import State, compact_periodically, superseded, union_of
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Compact every `settings["interval"]` seconds."""
 
     def old(copies: list[State]) -> set[str]:
-        return superseded([together(copies)])
+        return superseded([union_of(copies)])
 
-    in_the_background(node, float(settings["interval"]), old)
+    compact_periodically(node, float(settings["interval"]), old)

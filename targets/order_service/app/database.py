@@ -19,7 +19,7 @@ from typing import Any
 from splitbrain.targets.quorum_runtime import peer
 
 Command = list[Any]
-ANY_TEXT = "surrogatepass"  # JSON strings may have lone surrogates, and customers send them
+ENCODING_ERRORS = "surrogatepass"  # JSON strings may have lone surrogates, and customers send them
 
 
 class RedisError(ValueError):
@@ -41,11 +41,11 @@ class Peer(peer.Peer):
     def request(self, message: dict[str, Any], number: int) -> bytes:
         """Encode the request as one transaction."""
         commands: list[Command] = [["MULTI"], ["ECHO", number], *message["commands"], ["EXEC"]]
-        return b"".join(map(encoded, commands))
+        return b"".join(map(encode_command, commands))
 
     async def answer(self, reader: asyncio.StreamReader) -> tuple[int, dict[str, Any]]:
         """Read one transaction's result: the reply to EXEC, which follows a QUEUED line for each command."""
-        while not isinstance(reply := await decoded(reader), list):
+        while not isinstance(reply := await read_reply(reader), list):
             if isinstance(reply, RedisError):
                 raise reply
         return int(reply[0]), {"replies": reply[1:]}
@@ -72,23 +72,23 @@ def state_of(kind: str, reply: Any) -> Any:
     return None if reply is None else json.loads(reply)
 
 
-def encoded(command: Command) -> bytes:
+def encode_command(command: Command) -> bytes:
     """Encode a command in Redis's protocol (RESP 2)."""
-    words = [str(word).encode(errors=ANY_TEXT) for word in command]
+    words = [str(word).encode(errors=ENCODING_ERRORS) for word in command]
     return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
 
 
-async def decoded(reader: asyncio.StreamReader) -> Any:
+async def read_reply(reader: asyncio.StreamReader) -> Any:
     """Read the next reply: text, a number, None, a list, or a RedisError as a value."""
     try:
         line = (await reader.readuntil(b"\r\n"))[:-2]
-        kind, rest = line[:1], line[1:].decode(errors=ANY_TEXT)
+        kind, rest = line[:1], line[1:].decode(errors=ENCODING_ERRORS)
         if kind == b"$":
-            return None if rest == "-1" else (await reader.readexactly(int(rest) + 2))[:-2].decode(errors=ANY_TEXT)
+            return None if rest == "-1" else (await reader.readexactly(int(rest) + 2))[:-2].decode(errors=ENCODING_ERRORS)
     except (EOFError, asyncio.LimitOverrunError) as error:
         raise ConnectionResetError("the database closed the connection") from error
     if kind == b"*":
-        return None if rest == "-1" else [await decoded(reader) for _ in range(int(rest))]
+        return None if rest == "-1" else [await read_reply(reader) for _ in range(int(rest))]
     if kind == b"-":
         return RedisError(rest)
     return int(rest) if kind == b":" else rest

@@ -15,7 +15,7 @@ from splitbrain.targets.quorum_runtime.levels import Plan
 from splitbrain.targets.quorum_runtime.node import Node
 from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
 
-from .report import SUM
+from .report import CHECKSUM_FUNCTION
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -26,7 +26,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def fetch_with_digests(plan: Plan, kind: str, key: str, deadline: float) -> Any:
         if kind != "gset":
             return await fetch(plan, kind, key, deadline)
-        commands = [["EVAL", f"{SUM} return sum(KEYS[1])", 1, f"gset/{key}"]]
+        commands = [["EVAL", f"{CHECKSUM_FUNCTION} return sum(KEYS[1])", 1, f"gset/{key}"]]
         asking = node.replicas.ask(databases, {"op": "commands", "commands": commands}, deadline)
         state = await fetch(plan, kind, key, deadline)
         try:

@@ -15,9 +15,9 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .report import apart, sums
+from .report import differing_offers, fetch_checksums
 
-REPAIR_S = 2.0
+REPAIR_TIMEOUT_S = 2.0
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -25,7 +25,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def repair(offer: str, databases: list[str]) -> None:
         """Give each of these databases all entries that the others have for an offer."""
-        end = time.monotonic() + REPAIR_S
+        end = time.monotonic() + REPAIR_TIMEOUT_S
         answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
         union = node.coordinator.joined("gset", answers)
         for name, answer in answers.items():
@@ -37,8 +37,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def run_forever() -> None:
         while True:
             await asyncio.sleep(float(settings["interval"]) * random.uniform(0.7, 1.3))  # so that instances do not all start at once
-            found = await sums(node)
-            for offer in apart(found):
+            found = await fetch_checksums(node)
+            for offer in differing_offers(found):
                 await repair(offer, list(found))  # without unreachable ones: each offer would wait for them
             node.count("full repairs")
 

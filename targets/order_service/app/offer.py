@@ -35,7 +35,7 @@ class Offer(NamedTuple):
         return [["offered", self.units, self.closes], ["placed", order, self.placed[order]]]
 
 
-def folded(state: dict[str, list[Any]]) -> Offer | None:
+def fold_offer(state: dict[str, list[Any]]) -> Offer | None:
     """Return the offer that these entries describe, or None if there is none."""
     offered: list[list[Any]] = []
     placed: dict[str, int] = {}

@@ -20,9 +20,9 @@ from splitbrain.targets.quorum_runtime.levels import Plan
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.quorum import Failure
 
-from .offer import Offer, folded
+from .offer import Offer, fold_offer
 
-MOST_UNITS = 10_000  # each order examines all of them
+MAX_UNITS = 10_000  # each order examines all of them
 
 
 class Shop:
@@ -41,7 +41,7 @@ class Shop:
 
     async def read(self, offer: str, deadline: float) -> Offer | None:
         """Return the offer as r databases know it, or None."""
-        return folded(await self.node.coordinator.fetch(self.plan(offer), "gset", offer, deadline))
+        return fold_offer(await self.node.coordinator.fetch(self.plan(offer), "gset", offer, deadline))
 
     async def there(self, offer: str, deadline: float) -> Offer:
         """Return the offer. Raise Failure if it does not exist."""
@@ -69,8 +69,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def offer(message: Message, deadline: float) -> None:
         name, units, closes = require_fields(message, offer=str, units=int, closes=float)
-        if not 0 <= units <= MOST_UNITS:
-            raise node.refusal(f"an offer has up to {MOST_UNITS} units, not {units!r:.20}")
+        if not 0 <= units <= MAX_UNITS:
+            raise node.refusal(f"an offer has up to {MAX_UNITS} units, not {units!r:.20}")
         if closes != closes:
             raise node.refusal("an offer's end must be a time, not NaN")
         found = await shop.read(name, deadline)

@@ -13,15 +13,15 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
-REPORT_S = 2.0
-SUM = """
+REPORT_TIMEOUT_S = 2.0
+CHECKSUM_FUNCTION = """
 local function sum(place)
   local entries = redis.call('SMEMBERS', place)
   table.sort(entries)
   return redis.sha1hex(table.concat(entries, '\\n'))
 end
 """
-SUMS = f"""{SUM}
+ALL_CHECKSUMS_SCRIPT = f"""{CHECKSUM_FUNCTION}
 local found = {{}}
 for _, place in ipairs(redis.call('KEYS', 'gset/*')) do
   found[#found + 1] = place
@@ -31,10 +31,10 @@ return found
 """
 
 
-async def sums(node: Node) -> dict[str, dict[str, str]]:
+async def fetch_checksums(node: Node) -> dict[str, dict[str, str]]:
     """Return database -> offer -> checksum, for the databases that answer."""
-    message = {"op": "commands", "commands": [["EVAL", SUMS, 0]]}
-    answers = await node.replicas.ask(list(node.replicas.peers), message, time.monotonic() + REPORT_S).all()
+    message = {"op": "commands", "commands": [["EVAL", ALL_CHECKSUMS_SCRIPT, 0]]}
+    answers = await node.replicas.ask(list(node.replicas.peers), message, time.monotonic() + REPORT_TIMEOUT_S).all()
     found = {}
     for name, answer in answers.items():
         flat = answer["replies"][0]
@@ -42,7 +42,7 @@ async def sums(node: Node) -> dict[str, dict[str, str]]:
     return found
 
 
-def apart(found: dict[str, dict[str, str]]) -> list[str]:
+def differing_offers(found: dict[str, dict[str, str]]) -> list[str]:
     """Return the offers whose checksums differ between these databases."""
     offers = sorted({offer for checksums in found.values() for offer in checksums})
     return [offer for offer in offers if len({checksums.get(offer) for checksums in found.values()}) > 1]
@@ -52,7 +52,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Add the operation report, which returns {"databases": {name: number of offers}, "apart": [offers that differ]}."""
 
     async def report(message: Message, deadline: float) -> dict[str, Any]:
-        found = await sums(node)
-        return {"databases": {name: len(found.get(name, {})) for name in node.replicas.peers if name in found}, "apart": apart(found)}
+        found = await fetch_checksums(node)
+        return {"databases": {name: len(found.get(name, {})) for name in node.replicas.peers if name in found}, "apart": differing_offers(found)}
 
     node.client_ops["report"] = report

@@ -18,13 +18,13 @@ import time
 from functools import partial
 from typing import Any, NamedTuple
 
-from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
+from splitbrain.targets.quorum_runtime.intervals import Interval, agreed_interval
 from splitbrain.targets.quorum_runtime.node import Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import majority
 
-ASK_EVERY_S, ASK_S = 0.25, 0.5
-RIGHT_S = 0.02  # clocks synchronised by NTP differ by some milliseconds, which must not count as an error
+POLL_INTERVAL_S, POLL_TIMEOUT_S = 0.25, 0.5
+CLOCK_TOLERANCE_S = 0.02  # clocks synchronised by NTP differ by some milliseconds, which must not count as an error
 DRIFT = 0.01  # a clock that is being corrected runs faster or slower: a virtual machine's gained 5 ms a second while it caught up
 
 
@@ -37,7 +37,7 @@ class Sample(NamedTuple):
 
     def at(self, now: float) -> Interval:
         """Return the bounds on that clock's time at the monotonic time `now`, in seconds since 1970."""
-        error = RIGHT_S + DRIFT * (now - self.sent)
+        error = CLOCK_TOLERANCE_S + DRIFT * (now - self.sent)
         return Interval(self.server + now - self.received - error, self.server + now - self.sent + error)
 
 
@@ -49,22 +49,22 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     def record_sample(name: str, new: Sample) -> None:
         old = samples.setdefault(name, new)
-        if not agree(old, new):
+        if not samples_agree(old, new):
             jumped.add(name)
             return
         jumped.discard(name)
-        if better(old, new):
+        if is_more_precise(old, new):
             samples[name] = new
 
     def now() -> Interval | None:
         before, own = time.monotonic(), time.time()
         at = time.monotonic()
         record_sample(node.name, Sample(own, before, at))
-        return meeting([sample.at(at) for sample in samples.values()], need) if len(jumped) < need else None
+        return agreed_interval([sample.at(at) for sample in samples.values()], need) if len(jumped) < need else None
 
     async def ask(name: str) -> None:
         sent = time.monotonic()
-        answer = await node.replicas.peers[name].ask({"op": "commands", "commands": [["TIME"]]}, ASK_S)
+        answer = await node.replicas.peers[name].ask({"op": "commands", "commands": [["TIME"]]}, POLL_TIMEOUT_S)
         seconds, micros = answer["replies"][0]
         record_sample(name, Sample(int(seconds) + int(micros) / 1e6, sent, time.monotonic()))
 
@@ -74,18 +74,18 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 await ask(name)
             except Unreachable:
                 pass  # its last answer still counts, with growing uncertainty
-            await asyncio.sleep(ASK_EVERY_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     node.shared["time"] = now
     node.background += [partial(poll_forever, name) for name in node.replicas.peers]
 
 
-def agree(old: Sample, new: Sample) -> bool:
+def samples_agree(old: Sample, new: Sample) -> bool:
     """Return True if both samples can come from a clock that has not jumped in between."""
     before, after = old.at(new.received), new.at(new.received)
     return before.low <= after.high and after.low <= before.high
 
 
-def better(old: Sample, new: Sample) -> bool:
+def is_more_precise(old: Sample, new: Sample) -> bool:
     """Return True if the new sample is at least as precise as the old one has become."""
     return new.at(new.received).width() <= old.at(new.received).width()

@@ -15,8 +15,8 @@ from typing import Any
 Event = dict[str, Any]
 
 EMPTY = 0
-LONGEST = 4096  # maximum bytes of an event as JSON
-LONGEST_NAME = 512
+MAX_EVENT_BYTES = 4096  # maximum bytes of an event as JSON
+MAX_NAME_LENGTH = 512
 
 
 def fold(events: list[Event], balance: int = EMPTY) -> int:
@@ -25,27 +25,27 @@ def fold(events: list[Event], balance: int = EMPTY) -> int:
     return balance + sum(amounts)
 
 
-def wrong_event(event: Any) -> str:
+def event_problem(event: Any) -> str:
     """Return why this is not a valid event, or "" if it is."""
-    if not isinstance(event, dict) or not event.keys() <= {"amount", "id"} or not _whole(event.get("amount")):
+    if not isinstance(event, dict) or not event.keys() <= {"amount", "id"} or not _is_integer(event.get("amount")):
         return 'an event is {"amount": whole number, "id": text or none}'
     if not isinstance(event.get("id", ""), str):
         return "an event's id is a text"
     size = len(json.dumps(event))
-    return f"an event has {LONGEST} bytes at most, not {size}" if size > LONGEST else ""
+    return f"an event has {MAX_EVENT_BYTES} bytes at most, not {size}" if size > MAX_EVENT_BYTES else ""
 
 
-def wrong_name(name: Any) -> str:
+def name_problem(name: Any) -> str:
     """Return why this is not a valid account name, or "" if it is."""
-    if not isinstance(name, str) or not 1 <= len(name) <= LONGEST_NAME or "\0" in name:
-        return f"an account's name is a text of 1 to {LONGEST_NAME} characters without NUL"
+    if not isinstance(name, str) or not 1 <= len(name) <= MAX_NAME_LENGTH or "\0" in name:
+        return f"an account's name is a text of 1 to {MAX_NAME_LENGTH} characters without NUL"
     return ""
 
 
-def wrong_version(version: Any) -> str:
+def version_problem(version: Any) -> str:
     """Return why this is not a valid version, or "" if it is."""
-    return "" if _whole(version) and version >= 0 else "a version is a whole number from 0 on"
+    return "" if _is_integer(version) and version >= 0 else "a version is a whole number from 0 on"
 
 
-def _whole(value: Any) -> bool:
+def _is_integer(value: Any) -> bool:
     return isinstance(value, int) and not isinstance(value, bool)

@@ -25,7 +25,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def read(message: Message, deadline: float) -> Message:
         wanted = message.get("at_least", 0)
-        node.events.checked(account.wrong_version(wanted))
+        node.events.checked(account.version_problem(wanted))
         answer = dict(await plain(message, deadline))
         while answer["version"] < wanted:
             left = deadline - time.monotonic()

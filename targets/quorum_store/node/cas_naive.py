@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.cells import same_json
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
 
@@ -17,7 +17,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def cas(message: Message, deadline: float) -> bool:
         value = await node.client_ops["read"](message, deadline)
-        if not same(value, message["old"]):
+        if not same_json(value, message["old"]):
             return False
         await node.client_ops["write"]({**message, "value": message["new"]}, deadline)
         return True

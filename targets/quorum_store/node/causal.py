@@ -23,15 +23,15 @@ from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure
 
-from .fields import clock_of, text_of
-from .kind_siblings import greatest, whole
+from .fields import clock_field, text_field
+from .kind_siblings import merge_clocks, validate_clock
 
-SEND_S = 1.0  # retry a peer that has not answered by then
-AGAIN_S = 0.1
+SEND_TIMEOUT_S = 1.0  # retry a peer that has not answered by then
+RETRY_DELAY_S = 0.1
 IDLE_S = 60.0
 
 
-class Held:
+class Progress:
     """This node's progress.
 
     `seen` is its vector clock, `newest` the greatest number in any tag, and `count` the number of changes so far. `changes` maps each key
@@ -49,7 +49,7 @@ class Held:
         if kind != "causal":
             return
         tag, _, clock = self.node.cells.get(kind, key)
-        self.seen, self.newest, self.count = greatest(self.seen, clock), max(self.newest, tag[0]), self.count + 1
+        self.seen, self.newest, self.count = merge_clocks(self.seen, clock), max(self.newest, tag[0]), self.count + 1
         self.changes.pop(key, None)
         self.changes[key] = self.count
         waiting, self.waiting = self.waiting, []
@@ -77,13 +77,13 @@ class Held:
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Add read {key, after} -> {"value", "clock"} and write {key, value, after} -> {"clock"}. They take no n, r, w or level."""
-    progress = Held(node)
+    progress = Progress(node)
     known: dict[str, dict[str, int]] = {name: {} for name in node.replicas.peers}  # the last reported progress of each other node
     issued = 0
 
     async def wait_for_session(message: Message, deadline: float) -> dict[str, int]:
         """Wait until this node has everything the session has seen."""
-        after = clock_of(message, "after", node)
+        after = clock_field(message, "after", node)
         if not covers(progress.seen, after):
             node.count("requests that waited for their session")
         while not covers(progress.seen, after):
@@ -93,14 +93,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return after
 
     async def read(message: Message, deadline: float) -> Any:
-        key = text_of(message, "key", node)
+        key = text_field(message, "key", node)
         await wait_for_session(message, deadline)
         _, value, clock = node.cells.get("causal", key)
         return {"value": value, "clock": clock}
 
     async def write(message: Message, deadline: float) -> Any:
         nonlocal issued
-        key, value = text_of(message, "key", node), message["value"]
+        key, value = text_field(message, "key", node), message["value"]
         after = await wait_for_session(message, deadline)
         issued = max(issued, progress.seen.get(node.name, 0)) + 1  # the log keeps the order of these numbers
         clock = {**after, node.name: issued}
@@ -109,11 +109,11 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return {"clock": clock}
 
     async def changes(message: Message, deadline: float) -> Message:
-        whole(message["seen"])
+        validate_clock(message["seen"])
         for key, state in message["states"].items():
             node.cells.check("causal", key, state)
         await node.cells.join_all("causal", message["states"])
-        known[message["from"]] = greatest(known[message["from"]], message["seen"])
+        known[message["from"]] = merge_clocks(known[message["from"]], message["seen"])
         return {"seen": progress.seen}
 
     async def replicate_to(name: str) -> None:
@@ -124,10 +124,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             if sent_upto < 0 or states:
                 message = {"op": "changes", "from": node.name, "seen": progress.seen, "states": states}
                 try:
-                    answer = await node.replicas.peers[name].ask(message, SEND_S)
-                    known[name] = greatest(known[name], answer["seen"])
+                    answer = await node.replicas.peers[name].ask(message, SEND_TIMEOUT_S)
+                    known[name] = merge_clocks(known[name], answer["seen"])
                 except (Unreachable, KeyError):  # cut off, or the peer refused and logged the reason
-                    await asyncio.sleep(AGAIN_S)
+                    await asyncio.sleep(RETRY_DELAY_S)
                     continue
             sent_upto = 0 if sent_upto < 0 else upto
             if sent_upto == progress.count:

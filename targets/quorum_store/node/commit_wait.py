@@ -18,7 +18,7 @@ from typing import Any
 from splitbrain.targets.quorum_runtime.node import Node
 from splitbrain.targets.quorum_runtime.quorum import Failure
 
-MICRO = 1_000_000
+MICROS_PER_SECOND = 1_000_000
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -35,7 +35,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         """Timestamps for new writes, in microseconds since 1970, never earlier than the true current time."""
 
         def next(self) -> int:
-            return int(latest() * MICRO) + 1
+            return int(latest() * MICROS_PER_SECOND) + 1
 
         def observe(self, number: int) -> None:
             """Do nothing: the timestamps of visible writes have already passed."""
@@ -44,10 +44,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if kind != "lww":
             return
         stamp = state[0][0]
-        while (left := stamp - int(earliest() * MICRO)) >= 0:
-            if time.monotonic() + left / MICRO > deadline:
-                raise Failure(f"its stamp is {left / MICRO:.3f} s ahead, beyond the timeout; nothing was stored", definite=True)
-            await asyncio.sleep((left + 1) / MICRO)
+        while (left := stamp - int(earliest() * MICROS_PER_SECOND)) >= 0:
+            if time.monotonic() + left / MICROS_PER_SECOND > deadline:
+                raise Failure(f"its stamp is {left / MICROS_PER_SECOND:.3f} s ahead, beyond the timeout; nothing was stored", definite=True)
+            await asyncio.sleep((left + 1) / MICROS_PER_SECOND)
 
     node.stamps = Stamps()
     node.coordinator.before_writing.append(until_passed)

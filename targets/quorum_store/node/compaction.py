@@ -19,28 +19,28 @@ import sys
 from typing import Any
 
 from splitbrain.targets.quorum_runtime.cells import Cells
-from splitbrain.targets.quorum_runtime.durable import LOG, MANIFEST, Damaged, Entry, Log, line_of, read_line
+from splitbrain.targets.quorum_runtime.durable import LOG, MANIFEST, CorruptData, Entry, Log, encode_line, read_line
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .segments import Id, Table, decode, encode, merged
+from .segments import CellId, Table, decode, encode, merge_tables
 
-FULL = 4 << 20  # bytes at which a log is closed: some 20,000 entries, read in 0.2 s
-LOOK_EVERY_S = 1.0
-MERGED_AT_ONCE = 4  # this many segments of similar size are merged into one, so each cell is rewritten once per size
+MAX_LOG_BYTES = 4 << 20  # bytes at which a log is closed: some 20,000 entries, read in 0.2 s
+CHECK_INTERVAL_S = 1.0
+MIN_SEGMENTS_TO_MERGE = 4  # this many segments of similar size are merged into one, so each cell is rewritten once per size
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Compact the node's log every `settings["every"]` seconds, or if that is 0, whenever the log is full."""
-    run(node, Compaction(node.cells), float(settings["every"]))
+    start_compaction(node, Compaction(node.cells), float(settings["every"]))
 
 
-def run(node: Node, log: Compaction, every: float) -> None:
+def start_compaction(node: Node, log: Compaction, every: float) -> None:
     """Use `log` as the node's log, and compact it regularly."""
 
     async def compact_forever() -> None:
         while True:
-            await asyncio.sleep(every or LOOK_EVERY_S)
-            if (every or log.size >= FULL) and await log.compact():
+            await asyncio.sleep(every or CHECK_INTERVAL_S)
+            if (every or log.size >= MAX_LOG_BYTES) and await log.compact():
                 node.count("compactions")
 
     node.cells.log = log
@@ -54,7 +54,7 @@ class Compaction(Log):
     def __init__(self, cells: Cells) -> None:
         super().__init__(cells.log.disk, self.note, cells.log.fsync)
         self.cells = cells
-        self.changed: dict[Id, None] = {}
+        self.changed: dict[CellId, None] = {}
         self.segments: dict[str, int] = {}  # name -> cells in it, oldest first
         self.number = self.size = 0  # the greatest number in a file's name; bytes of the log
         self.rotation: asyncio.Future[Table] | None = None
@@ -77,21 +77,21 @@ class Compaction(Log):
         if not logs and MANIFEST not in names:
             logs = [first]  # the first start
         elif first not in logs:
-            raise Damaged(f"{self.disk.folder}/{first} is missing, but the manifest names it")
+            raise CorruptData(f"{self.disk.folder}/{first} is missing, but the manifest names it")
         for name in names:
             if name.startswith((LOG, "segment", MANIFEST)) and name not in (MANIFEST, *segments, *logs):
                 self.disk.remove(name)
         self.number = max(map(_number, [*segments, *logs]))
         tables = [self.load(name) for name in segments]
         self.segments = {name: len(table) for name, table in zip(segments, tables)}
-        table = merged(tables, oldest=True)
+        table = merge_tables(tables, oldest=True)
         for cell, state in table.items():
             self.cells.apply([*cell, state])
         self.disk.append(logs[-1], b"")
         found = [self.replay(name) for name in logs]
         torn = [number for number, (_, removed_bytes) in enumerate(found) if removed_bytes]
         if torn and any(entries for entries, _ in found[torn[0] + 1 :]) and self.fsync == "always":
-            raise Damaged(f"{self.disk.folder}/{logs[torn[0]]} has an incomplete end, but a later log has entries")
+            raise CorruptData(f"{self.disk.folder}/{logs[torn[0]]} has an incomplete end, but a later log has entries")
         self.name, self.size = logs[-1], sum(len(self.disk.read(name)) for name in logs)
         for name in logs:  # sync everything that is served from now on, acknowledged before the crash or not
             self.disk.sync(name)
@@ -102,7 +102,7 @@ class Compaction(Log):
         """Return the live segments, oldest first, and the first live log."""
         content = read_line(self.disk.read(MANIFEST).rstrip(b"\n"))
         if content is None:
-            raise Damaged(f"{self.disk.folder}/{MANIFEST} is not what was written")
+            raise CorruptData(f"{self.disk.folder}/{MANIFEST} is not what was written")
         return list(content[0]), str(content[1][0])
 
     def load(self, name: str) -> Table:
@@ -149,7 +149,7 @@ class Compaction(Log):
         changed, self.changed, self.name, self.size = self.changed, {}, log, 0
         return {cell: self._state(cell) for cell in changed}
 
-    def _state(self, cell: Id) -> Any:
+    def _state(self, cell: CellId) -> Any:
         return self.cells.epoch if len(cell) == 1 else self.cells.states[cell[0]].get(cell[1])
 
     def _add_segment(self, table: Table, log: str) -> None:
@@ -161,8 +161,8 @@ class Compaction(Log):
             if newest and self.segments[name] > 2 * sum(self.segments[other] for other in newest):
                 break
             newest.insert(0, name)
-        if len(newest) >= MERGED_AT_ONCE:
-            table = merged([self.load(name) for name in newest], oldest=len(newest) == len(self.segments))
+        if len(newest) >= MIN_SEGMENTS_TO_MERGE:
+            table = merge_tables([self.load(name) for name in newest], oldest=len(newest) == len(self.segments))
             self.replace(newest, self.kept(table), log)
 
     def kept(self, table: Table) -> Table:
@@ -175,7 +175,7 @@ class Compaction(Log):
         self.disk.append(name, encode(table))
         self.disk.sync(name)
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
-        self.disk.append(f"{MANIFEST}.new", line_of([[*self.segments], [log]]))
+        self.disk.append(f"{MANIFEST}.new", encode_line([[*self.segments], [log]]))
         self.disk.sync(f"{MANIFEST}.new")
         self.disk.sync_names()
         self.disk.rename(f"{MANIFEST}.new", MANIFEST)

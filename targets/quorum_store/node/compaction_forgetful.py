@@ -10,13 +10,13 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .compaction import Compaction, run
+from .compaction import Compaction, start_compaction
 from .segments import Table
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Compact as compaction.py does, dropping what `settings["forgets"]` names: "tombstones" or "hints"."""
-    run(node, Forgetful(node.cells, settings["forgets"]), float(settings["every"]))
+    start_compaction(node, Forgetful(node.cells, settings["forgets"]), float(settings["every"]))
 
 
 class Forgetful(Compaction):

@@ -9,23 +9,23 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.durable import MANIFEST, line_of
+from splitbrain.targets.quorum_runtime.durable import MANIFEST, encode_line
 from splitbrain.targets.quorum_runtime.node import Node
 
-from .compaction import Compaction, run
-from .segments import Table, encode, readable
+from .compaction import Compaction, start_compaction
+from .segments import Table, encode, decode_partial
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Compact on the same schedule as compaction.py, but unsafely."""
-    run(node, Careless(node.cells), float(settings["every"]))
+    start_compaction(node, Careless(node.cells), float(settings["every"]))
 
 
 class Careless(Compaction):
     """A compaction that syncs nothing, and removes its inputs before the output exists."""
 
     def load(self, name: str) -> Table:
-        return readable(self.disk.read(name))[0] if name in self.disk.names() else {}
+        return decode_partial(self.disk.read(name))[0] if name in self.disk.names() else {}
 
     def replace(self, old: list[str], table: Table, log: str) -> None:
         for other in old:
@@ -33,5 +33,5 @@ class Careless(Compaction):
         name = self._next_segment_name()
         self.disk.append(name, encode(table))
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
-        self.disk.append(f"{MANIFEST}.new", line_of([[*self.segments], [log]]))
+        self.disk.append(f"{MANIFEST}.new", encode_line([[*self.segments], [log]]))
         self.disk.rename(f"{MANIFEST}.new", MANIFEST)

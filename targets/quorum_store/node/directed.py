@@ -25,11 +25,11 @@ from typing import Any
 from splitbrain.targets.quorum_runtime.node import Message, Node, Operation
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 
-TURNS = 50  # event loop iterations: from a peer's answer to the client's, a request takes about ten
+IDLE_ITERATIONS = 50  # event loop iterations: from a peer's answer to the client's, a request takes about ten
 cause: ContextVar[int] = ContextVar("cause", default=0)  # number of the client request being served; 0: none
 
 
-class Letter:
+class HeldMessage:
     """A held message. The future `go` becomes True to deliver it, or False to drop it."""
 
     def __init__(self, to: str, message: Message) -> None:
@@ -39,14 +39,14 @@ class Letter:
         self.ended: asyncio.Future[None] = loop.create_future()
 
 
-class Post:
+class Interceptor:
     """Intercepts a node's messages to others and to its own replica.
 
     Only messages caused by client requests are held, not pings or background work.
     """
 
     def __init__(self) -> None:
-        self.held: list[Letter] = []
+        self.held: list[HeldMessage] = []
         self.ops: set[str] = set()
         self.away: set[str] = set()
         self.in_flight = 0
@@ -55,7 +55,7 @@ class Post:
         """Wrap `send` so that messages can be held."""
 
         async def intercepted_send(to: str, message: Message, limit: float) -> Any:
-            held_message = Letter(to, message)
+            held_message = HeldMessage(to, message)
             self.held.append(held_message)
             self.apply_rules()
             try:
@@ -79,7 +79,7 @@ class Post:
             if held_message.to in self.away or not held_message.request or held_message.message["op"] not in self.ops:
                 self.release(held_message, held_message.to not in self.away)
 
-    def release(self, letter: Letter, arrives: bool) -> None:
+    def release(self, letter: HeldMessage, arrives: bool) -> None:
         """Deliver a held message, or drop it."""
         self.held.remove(letter)
         if not letter.go.done():
@@ -90,7 +90,7 @@ class Director:
     """The commands, and the client requests they refer to."""
 
     def __init__(self, node: Node) -> None:
-        self.node, self.interceptor = node, Post()
+        self.node, self.interceptor = node, Interceptor()
         self.request_count = 0
         self.unanswered: set[int] = set()
 
@@ -124,7 +124,7 @@ class Director:
             await held_message.ended
         return len(matching)
 
-    def _matches(self, held_message: Letter, wanted: Message) -> bool:
+    def _matches(self, held_message: HeldMessage, wanted: Message) -> bool:
         if held_message.request not in wanted["requests"] or (held_message.to, held_message.message["op"]) != (
             wanted.get("to", held_message.to),
             wanted["kind"],
@@ -154,7 +154,7 @@ class Director:
     async def settle(self, message: Message, deadline: float) -> dict[str, Any]:
         """Return when no message or disk write is pending and all resulting callbacks have run."""
         turns = 0
-        while turns < TURNS:
+        while turns < IDLE_ITERATIONS:
             await asyncio.sleep(0)
             turns = 0 if self.interceptor.in_flight or self.node.cells.log.busy else turns + 1
         return {"came": self.request_count, "unanswered": sorted(self.unanswered)}

@@ -53,8 +53,8 @@ class EventLog:
             raise Failure(wrong, definite=True)
 
     async def append(self, message: Message, deadline: float) -> Message:
-        wrong = account.wrong_event(message.get("event")) or account.wrong_version(message.get("expected"))
-        self.checked(account.wrong_name(message.get("name")) or wrong)
+        wrong = account.event_problem(message.get("event")) or account.version_problem(message.get("expected"))
+        self.checked(account.name_problem(message.get("name")) or wrong)
         name, event, expected = message["name"], message["event"], message["expected"]
         before = await self.upto(name, expected, deadline)
         if len(before) == expected and await self.put(name, expected + 1, event, deadline):
@@ -63,17 +63,17 @@ class EventLog:
         return {"appended": False, "version": len(await self.upto(name, None, deadline))}
 
     async def state(self, message: Message, deadline: float) -> Message:
-        self.checked(account.wrong_name(message.get("name")))
+        self.checked(account.name_problem(message.get("name")))
         name = message["name"]
         events = await self.upto(name, None, deadline)
         return {"version": len(events), "balance": self.fold(name, events)}
 
     async def events(self, message: Message, deadline: float) -> list[Event]:
         after = message.get("after", 0)
-        self.checked(account.wrong_name(message.get("name")) or account.wrong_version(after))
+        self.checked(account.name_problem(message.get("name")) or account.version_problem(after))
         return (await self.upto(message["name"], None, deadline))[after:]
 
 
-def key_of(name: str, version: Any = "") -> str:
+def event_key(name: str, version: Any = "") -> str:
     """Return the key of an account's event at this version, or without a version, the common prefix of all its events."""
     return f"{name}\0{version}"

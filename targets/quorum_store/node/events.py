@@ -16,7 +16,7 @@ from typing import Any
 from splitbrain.targets.quorum_runtime.node import Node
 
 from .account import Event
-from .event_log import EventLog, key_of
+from .event_log import EventLog, event_key
 from .paxos import Acceptor, Proposer
 
 
@@ -39,14 +39,14 @@ class Events(EventLog):
     def learned(self, name: str) -> list[Event]:
         """Return the events known on this node, without asking others."""
         events = self.seen.setdefault(name, [])
-        while (event := self.node.cells.get("event", key_of(name, len(events) + 1))) is not None:
+        while (event := self.node.cells.get("event", event_key(name, len(events) + 1))) is not None:
             events.append(event)
         return events
 
     async def upto(self, name: str, version: int | None, deadline: float) -> list[Event]:
         events, kept = list(self.learned(name)), []
         while version is None or len(events) < version:
-            key = key_of(name, len(events) + 1)
+            key = event_key(name, len(events) + 1)
             event = self.node.cells.get("event", key) or await self.proposer.request({"op": "read", "key": key}, deadline)
             if event is None:
                 break
@@ -56,7 +56,7 @@ class Events(EventLog):
         return events[:version]
 
     async def put(self, name: str, version: int, event: Event, deadline: float) -> bool:
-        key = key_of(name, version)
+        key = event_key(name, version)
         change = {"op": "cas", "key": key, "old": None, "new": event}
         if await self.proposer.request(change, deadline) is False:
             return False

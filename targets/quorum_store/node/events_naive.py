@@ -13,7 +13,7 @@ from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum
 
 from . import kind_lww
 from .account import Event
-from .event_log import EventLog, key_of
+from .event_log import EventLog, event_key
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -26,7 +26,7 @@ class NaiveEvents(EventLog):
 
     async def upto(self, name: str, version: int | None, deadline: float) -> list[Event]:
         node, plan = self.node, self.node.levels.plan(name, {})
-        asking = node.replicas.ask(plan.names, {"op": "scan", "kind": "lww", "prefix": key_of(name)}, deadline)
+        asking = node.replicas.ask(plan.names, {"op": "scan", "kind": "lww", "prefix": event_key(name)}, deadline)
         try:
             answers = await asking.enough(plan.r)
         except NoQuorum as error:
@@ -38,12 +38,12 @@ class NaiveEvents(EventLog):
             for key, state in answer["states"].items():
                 cells[key] = kind_lww.join(cells.get(key, kind_lww.EMPTY), state)
         events: list[Event] = []
-        while (state := cells.get(key_of(name, len(events) + 1))) is not None:
+        while (state := cells.get(event_key(name, len(events) + 1))) is not None:
             events.append(state[1])
         return events  # all of them, so that a client that expects fewer sees the conflict
 
     async def put(self, name: str, version: int, event: Event, deadline: float) -> bool:
         node = self.node
         state = kind_lww.write(node.cells.new_tag(node.stamps.next()), event)
-        await node.coordinator.store(node.levels.plan(name, {}), "lww", key_of(name, version), state, deadline)
+        await node.coordinator.store(node.levels.plan(name, {}), "lww", event_key(name, version), state, deadline)
         return True

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.cells import same_json
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.quorum import Failure
 
@@ -33,7 +33,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 node.count("old tokens refused")
                 raise Failure(f"token {token} is too old: {held['token']} has been used", definite=True)
             new = {"token": token, "value": message["value"] if writes else held["value"]}
-            if same(new, held) or await cas({"op": "cas", "key": key, "old": found, "new": new}, deadline):
+            if same_json(new, held) or await cas({"op": "cas", "key": key, "old": found, "new": new}, deadline):
                 return None if writes else held["value"]
 
     async def read_fenced(message: Message, deadline: float) -> Any:

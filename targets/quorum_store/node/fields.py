@@ -8,10 +8,10 @@ from __future__ import annotations
 from splitbrain.targets.quorum_runtime.intervals import Interval
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
-SECONDS_MAX = 1e12  # beyond any clock; excludes infinity and NaN
+MAX_SECONDS = 1e12  # beyond any clock; excludes infinity and NaN
 
 
-def text_of(message: Message, field: str, node: Node) -> str:
+def text_field(message: Message, field: str, node: Node) -> str:
     """Return a field that must be a string."""
     value = message.get(field)
     if not isinstance(value, str):
@@ -19,7 +19,7 @@ def text_of(message: Message, field: str, node: Node) -> str:
     return value
 
 
-def clock_of(message: Message, field: str, node: Node) -> dict[str, int]:
+def clock_field(message: Message, field: str, node: Node) -> dict[str, int]:
     """Return a field that must be a vector clock {node: number} from an earlier answer, or {} if it is absent."""
     clock = message.get(field) or {}
     known = isinstance(clock, dict) and clock.keys() <= set(node.config["peers"])
@@ -28,9 +28,9 @@ def clock_of(message: Message, field: str, node: Node) -> dict[str, int]:
     raise node.refusal(f"{field} is {clock!r:.80}, which no answer of this cluster gave")
 
 
-def interval_of(message: Message, field: str, node: Node) -> Interval:
+def interval_field(message: Message, field: str, node: Node) -> Interval:
     """Return a field that must be an interval of seconds, [lowest, highest]."""
     edges = message.get(field)
-    if isinstance(edges, list) and [type(edge) in (int, float) and abs(edge) < SECONDS_MAX for edge in edges] == [True, True]:
+    if isinstance(edges, list) and [type(edge) in (int, float) and abs(edge) < MAX_SECONDS for edge in edges] == [True, True]:
         return Interval(min(edges), max(edges))
     raise node.refusal(f"{field} is {edges!r:.80}, not two numbers of seconds")

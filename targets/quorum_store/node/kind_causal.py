@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .kind_siblings import greatest, whole
+from .kind_siblings import merge_clocks, validate_clock
 
 EMPTY: list[Any] = [[0, "", 0, 0], None, {}]
 
@@ -19,10 +19,10 @@ EMPTY: list[Any] = [[0, "", 0, 0], None, {}]
 def join(one: list[Any], other: list[Any]) -> list[Any]:
     """Return the value with the greater tag, with the dependencies of both."""
     last = one if one[0] >= other[0] else other
-    return [last[0], last[1], greatest(one[2], other[2])]
+    return [last[0], last[1], merge_clocks(one[2], other[2])]
 
 
 def show(state: list[Any]) -> Any:
     """Return the value. Raise TypeError if the clock is invalid."""
-    whole(state[2])
+    validate_clock(state[2])
     return state[1]

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .account import wrong_event
+from .account import event_problem
 
 EMPTY: Any = None
 
@@ -20,6 +20,6 @@ def join(one: Any, other: Any) -> Any:
 
 def show(state: Any) -> Any:
     """Return the event. Raise TypeError if it is invalid."""
-    if state is not None and (wrong := wrong_event(state)):
+    if state is not None and (wrong := event_problem(state)):
         raise TypeError(wrong)
     return state

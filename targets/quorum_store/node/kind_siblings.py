@@ -21,12 +21,12 @@ def join(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
         return one
     versions = {dot: value for dot, value in one["versions"].items() if dot in other["versions"] or not covers(other["seen"], dot)}
     versions.update({dot: value for dot, value in other["versions"].items() if not covers(one["seen"], dot)})
-    return {"seen": greatest(one["seen"], other["seen"]), "versions": versions}
+    return {"seen": merge_clocks(one["seen"], other["seen"]), "versions": versions}
 
 
 def write(state: dict[str, Any], node: str, value: Any, context: dict[str, int]) -> dict[str, Any]:
     """Return the state after a write through `node`, which replaces the versions that `context` covers and keeps the others."""
-    seen = greatest(state["seen"], context)
+    seen = merge_clocks(state["seen"], context)
     number = seen.get(node, 0) + 1
     others = {dot: held for dot, held in state["versions"].items() if not covers(context, dot)}
     return {"seen": {**seen, node: number}, "versions": {**others, f"{node} {number}": value}}
@@ -43,20 +43,20 @@ def covers(seen: dict[str, int], dot: str) -> bool:
     return int(number) <= seen.get(node, 0)
 
 
-def whole(clock: dict[str, int]) -> None:
+def validate_clock(clock: dict[str, int]) -> None:
     """Raise TypeError for an invalid clock, since writes based on it would always be refused."""
     if not all(type(number) is int and number >= 0 for number in clock.values()):
         raise TypeError("a clock has whole numbers")
 
 
-def greatest(one: dict[str, int], other: dict[str, int]) -> dict[str, int]:
+def merge_clocks(one: dict[str, int], other: dict[str, int]) -> dict[str, int]:
     """Return the greater number for each node."""
     return {node: max(one.get(node, 0), other.get(node, 0)) for node in {**one, **other}}
 
 
 def show(state: dict[str, Any]) -> Any:
     """Return all values, in the same order on every replica. Raise TypeError for a version with an invalid dot."""
-    whole(state["seen"])
+    validate_clock(state["seen"])
     if not all(covers(state["seen"], dot) for dot in state["versions"]):
         raise TypeError("a version that was never seen")
     return [state["versions"][dot] for dot in sorted(state["versions"])]

@@ -16,9 +16,9 @@ from typing import Any
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.quorum import Failure
 
-from .fields import text_of
+from .fields import text_field
 
-NEVER: Message = {"token": 0, "until": 0.0, "held": False}
+NEVER_GRANTED: Message = {"token": 0, "until": 0.0, "held": False}
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -34,9 +34,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             raise Failure(f"another client changed the lock {name} at the same time", definite=True)
 
     async def acquire(message: Message, deadline: float) -> int | bool:
-        name = text_of(message, "name", node)
+        name = text_field(message, "name", node)
         found = await lock(name, deadline)
-        last = found or NEVER
+        last = found or NEVER_GRANTED
         now = node.wall()
         if last["held"] and now < last["until"]:
             return False
@@ -46,11 +46,11 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return token
 
     async def holds(message: Message, deadline: float) -> bool:
-        token, until = grants.get(text_of(message, "name", node), (0, 0.0))
+        token, until = grants.get(text_field(message, "name", node), (0, 0.0))
         return token == token_of(message, node) and node.wall() < until - margin
 
     async def release(message: Message, deadline: float) -> None:
-        name, token = text_of(message, "name", node), token_of(message, node)
+        name, token = text_field(message, "name", node), token_of(message, node)
         if grants.get(name, (0, 0.0))[0] == token:
             del grants[name]
         found = await lock(name, deadline)

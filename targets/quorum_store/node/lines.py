@@ -28,7 +28,7 @@ class Offset(NamedTuple):
         return self.between.wider((time.monotonic() - self.at) * DRIFT)
 
 
-class Seen(NamedTuple):
+class Measurement(NamedTuple):
     """A measurement of another process: its timeline's offset from ours (`line`), and its wall clock's offset from that (`jumped`)."""
 
     epoch: int
@@ -40,7 +40,7 @@ class Seen(NamedTuple):
         return Interval(*(edge + self.jumped for edge in self.line.now()))
 
 
-class Line:
+class Timeline:
     """This process's timeline."""
 
     def __init__(self) -> None:
@@ -58,9 +58,9 @@ class Line:
         _, jumped = self.jumped()
         return {"line": self.start + time.monotonic(), "jumped": jumped.high, "epoch": epoch}
 
-    def measure(self, told: dict[str, Any], sent: float, back: float, old: Seen | None) -> Seen:
+    def measure(self, told: dict[str, Any], sent: float, back: float, old: Measurement | None) -> Measurement:
         """Evaluate a reading taken between the monotonic times `sent` and `back`. For the same timeline, keep the more precise offset."""
         offset = Interval(told["line"] - self.start - back, told["line"] - self.start - sent)
         if old is not None and old.epoch == told["epoch"] and old.line.now().width() < offset.width():
             return old._replace(jumped=told["jumped"])
-        return Seen(told["epoch"], Offset(offset, back), told["jumped"])
+        return Measurement(told["epoch"], Offset(offset, back), told["jumped"])

@@ -14,8 +14,8 @@ from typing import Any
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
 from . import kind_siblings
-from .fields import text_of
-from .removable_sets import key_of
+from .fields import text_field
+from .removable_sets import element_key
 from .siblings import Versions
 
 
@@ -24,20 +24,20 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     versions = Versions(node)
 
     async def add(message: Message, deadline: float) -> None:
-        name, element = text_of(message, "name", node), message["element"]
-        plan, key = node.levels.plan(name, message), key_of(name, element)
+        name, element = text_field(message, "name", node), message["element"]
+        plan, key = node.levels.plan(name, message), element_key(name, element)
         known = node.cells.get("siblings", key)["seen"]  # one add replaces all that this node knows, since they mean the same
         await node.coordinator.store(plan, "siblings", key, await versions.write(key, element, known), deadline)
 
     async def remove(message: Message, deadline: float) -> None:
-        name = text_of(message, "name", node)
-        plan, key = node.levels.plan(name, message), key_of(name, message["element"])
+        name = text_field(message, "name", node)
+        plan, key = node.levels.plan(name, message), element_key(name, message["element"])
         seen = (await node.coordinator.fetch(plan, "siblings", key, deadline))["seen"]
         await node.coordinator.store(plan, "siblings", key, kind_siblings.erase(seen), deadline)
 
     async def elements(message: Message, deadline: float) -> list[Any]:
-        name = text_of(message, "name", node)
-        cells = await node.coordinator.fetch_all(node.levels.plan(name, message), "siblings", key_of(name), deadline)
+        name = text_field(message, "name", node)
+        cells = await node.coordinator.fetch_all(node.levels.plan(name, message), "siblings", element_key(name), deadline)
         return [kind_siblings.show(state)[0] for state in cells.values() if state["versions"]]
 
     node.client_ops.update(add=add, remove=remove, elements=elements)

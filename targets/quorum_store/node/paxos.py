@@ -23,7 +23,7 @@ import time
 from typing import Any
 from weakref import WeakValueDictionary
 
-from splitbrain.targets.quorum_runtime.cells import same
+from splitbrain.targets.quorum_runtime.cells import same_json
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure, NoQuorum, majority
@@ -124,7 +124,7 @@ class Proposer:
                     number = greatest[0]
                     await asyncio.sleep(random.uniform(0, BACK_OFF_S))
                     continue
-                changed, answer = _changed(message, value)
+                changed, answer = _apply_change(message, value)
                 try:
                     await self.run_accept(key, ballot, changed, deadline)
                 except Failure:
@@ -163,10 +163,10 @@ class Proposer:
         raise Failure("interrupted by another ballot, it may still take effect", definite=False)
 
 
-def _changed(message: Message, value: Any) -> tuple[Any, Any]:
+def _apply_change(message: Message, value: Any) -> tuple[Any, Any]:
     """Apply a change to `value`, and return (the new value, the answer for the client)."""
     if message["change"] == "write":
         return message["value"], None
     if message["change"] == "read":
         return value, value
-    return (message["new"], True) if same(value, message["old"]) else (value, False)
+    return (message["new"], True) if same_json(value, message["old"]) else (value, False)

@@ -16,11 +16,11 @@ from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 
 from . import account
-from .event_log import key_of
+from .event_log import event_key
 
 FOLLOW_EVERY_S = 0.1
-AT_ONCE = 500  # events per answer
-ASK_S = 0.5
+MAX_EVENTS_PER_ANSWER = 500  # events per answer
+POLL_TIMEOUT_S = 0.5
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -43,7 +43,7 @@ class Projection:
 
     async def read(self, message: Message, deadline: float) -> Message:
         name = message.get("name")
-        self.node.events.checked(account.wrong_name(name))
+        self.node.events.checked(account.name_problem(name))
         version, balance = self.balances.get(str(name), (0, account.EMPTY))
         return {"version": version, "balance": balance}
 
@@ -54,7 +54,7 @@ class Projection:
         self.order.append(key)
         name = key.split("\0")[0]
         version, balance = self.balances.get(name, (0, account.EMPTY))
-        while (event := self.node.cells.get("event", key_of(name, version + 1))) is not None:
+        while (event := self.node.cells.get("event", event_key(name, version + 1))) is not None:
             version, balance = version + 1, account.fold([event], balance)
         self.balances[name] = (version, balance)
         waiting, self.waiting = self.waiting, []
@@ -65,7 +65,7 @@ class Projection:
     async def learned(self, message: Message, deadline: float) -> Message:
         """Return the events learned here after a position. A position from before a restart is ignored."""
         after = message["after"] if message["epoch"] == self.node.cells.epoch else 0
-        keys = self.order[after : after + AT_ONCE]
+        keys = self.order[after : after + MAX_EVENTS_PER_ANSWER]
         return {
             "epoch": self.node.cells.epoch,
             "after": after + len(keys),
@@ -80,7 +80,7 @@ class Projection:
         position = {"epoch": 0, "after": 0}
         while True:
             try:
-                answer = await self.node.replicas.once(name, {"op": "learned", **position}, ASK_S)
+                answer = await self.node.replicas.once(name, {"op": "learned", **position}, POLL_TIMEOUT_S)
             except Unreachable:
                 answer = {}
             if answer.get("events"):

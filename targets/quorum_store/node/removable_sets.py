@@ -22,7 +22,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def put(message: Message, deadline: float, deleted: bool) -> None:
         name, element = message["name"], message["element"]
         state = kind_lww.write(node.cells.new_tag(node.stamps.next()), None if deleted else element, deleted)
-        await node.coordinator.store(node.levels.plan(name, message), "lww", key_of(name, element), state, deadline)
+        await node.coordinator.store(node.levels.plan(name, message), "lww", element_key(name, element), state, deadline)
 
     async def add(message: Message, deadline: float) -> None:
         await put(message, deadline, deleted=False)
@@ -32,7 +32,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def elements(message: Message, deadline: float) -> list[Any]:
         plan = node.levels.plan(message["name"], message)
-        cells = await node.coordinator.fetch_all(plan, "lww", key_of(message["name"]), deadline)
+        cells = await node.coordinator.fetch_all(plan, "lww", element_key(message["name"]), deadline)
         for tag, _, _ in cells.values():
             node.stamps.observe(tag[0])  # a remove based on this read must get a greater stamp
         return [state[1] for state in cells.values() if not state[2]]
@@ -40,6 +40,6 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     node.client_ops.update(add=add, remove=remove, elements=elements)
 
 
-def key_of(name: str, *element: Any) -> str:
+def element_key(name: str, *element: Any) -> str:
     """Return the key of an element's cell, or without an element, the common prefix of the set's cells."""
     return "\0".join([name, *map(json.dumps, element)]) if element else f"{name}\0"

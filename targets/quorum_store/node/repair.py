@@ -15,12 +15,12 @@ import json
 import random
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.levels import held_by
+from splitbrain.targets.quorum_runtime.levels import nodes_for_key
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 
 DEPTH = 2
-ASK_S = 2.0  # long enough for a busy node; a silent one delays only one round
+REQUEST_TIMEOUT_S = 2.0  # long enough for a busy node; a silent one delays only one round
 DIGITS = "0123456789abcdef"
 Part = tuple[str, str]  # a cell's position in the tree, the hash of its state
 
@@ -39,7 +39,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 name = f"{kind} {key}"
                 known = seen.get(name)
                 if known is None or known[0] is not state:
-                    place, names = (known[1][0], known[2]) if known else (_hash(name), held_by(node.ring, key, node.levels.n))
+                    place, names = (known[1][0], known[2]) if known else (_hash(name), nodes_for_key(node.ring, key, node.levels.n))
                     known = seen[name] = (state, (place, _hash(json.dumps(state, sort_keys=True))), names)
                 if other in known[2] and node.name in known[2]:
                     found[name] = known[1]
@@ -47,14 +47,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def tree(message: Message, deadline: float) -> Message:
         """Return the children of `path` in the tree: a hash for each digit, or at the lowest level, for each key."""
-        return {"below": _below(shared(message["from"]), message["path"])}
+        return {"below": _children(shared(message["from"]), message["path"])}
 
     async def compare(other: str) -> None:
         ours, paths = shared(other), [""]
         while paths:
             path = paths.pop()
             theirs = (await ask(other, {"op": "tree", "from": node.name, "path": path}))["below"]
-            mine = _below(ours, path)
+            mine = _children(ours, path)
             differing = sorted(name for name in {*mine, *theirs} if mine.get(name) != theirs.get(name))
             if len(path) < DEPTH:
                 paths += [path + digit for digit in differing]
@@ -70,7 +70,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             await ask(other, {"op": "join", "kind": kind, "key": key, "state": state})
 
     async def ask(other: str, message: Message) -> Message:
-        answer = await node.replicas.once(other, message, ASK_S)
+        answer = await node.replicas.once(other, message, REQUEST_TIMEOUT_S)
         if "error" in answer:
             raise Unreachable(str(answer["error"]))
         return answer
@@ -91,7 +91,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     node.rounds["repair"] = (lambda: float(settings["interval"]) * random.uniform(0.7, 1.3), repair_with_all)
 
 
-def _below(parts: dict[str, Part], path: str) -> dict[str, str]:
+def _children(parts: dict[str, Part], path: str) -> dict[str, str]:
     """Return the children of a position in the tree, with their hashes."""
     here = {name: state for name, (place, state) in parts.items() if place.startswith(path)}
     if len(path) == DEPTH:

@@ -14,31 +14,31 @@ from __future__ import annotations
 from itertools import islice
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.durable import Damaged, line_of, read_line
+from splitbrain.targets.quorum_runtime.durable import CorruptData, encode_line, read_line
 
-Id = tuple[str, ...]
-Table = dict[Id, Any]
-CELLS_A_LINE = 200
+CellId = tuple[str, ...]
+Table = dict[CellId, Any]
+CELLS_PER_LINE = 200
 
 
 def encode(table: Table) -> bytes:
     """Encode a table as a file's content."""
     rows = iter(sorted(table.items(), key=lambda row: row[0]))
     lines = []
-    while chunk := [[*cell, state] for cell, state in islice(rows, CELLS_A_LINE)]:
-        lines.append(line_of(chunk))
-    return b"".join([*lines, line_of([["end", len(table)]])])
+    while chunk := [[*cell, state] for cell, state in islice(rows, CELLS_PER_LINE)]:
+        lines.append(encode_line(chunk))
+    return b"".join([*lines, encode_line([["end", len(table)]])])
 
 
 def decode(data: bytes, name: str) -> Table:
     """Return the table of a file. Raise `Damaged` if it is incomplete."""
-    table, ended = readable(data)
+    table, ended = decode_partial(data)
     if not ended:
-        raise Damaged(f"{name} is not what was written: {len(table)} cells can be read")
+        raise CorruptData(f"{name} is not what was written: {len(table)} cells can be read")
     return table
 
 
-def readable(data: bytes) -> tuple[Table, bool]:
+def decode_partial(data: bytes) -> tuple[Table, bool]:
     """Return the readable part of a file, and whether that is all of it."""
     rows: list[list[Any]] = []
     for line in data.split(b"\n")[:-1]:
@@ -47,7 +47,7 @@ def readable(data: bytes) -> tuple[Table, bool]:
     return table, bool(rows) and rows[-1] == ["end", len(table)]
 
 
-def merged(tables: list[Table], oldest: bool) -> Table:
+def merge_tables(tables: list[Table], oldest: bool) -> Table:
     """Merge tables, of which later ones are newer. `oldest` means that there are no older segments, so deletion markers can go."""
     found: Table = {}
     for table in tables:

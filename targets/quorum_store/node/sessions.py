@@ -18,7 +18,7 @@ import asyncio
 from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Message, Node
-from splitbrain.targets.quorum_runtime.quorum import Asking, Failure
+from splitbrain.targets.quorum_runtime.quorum import QuorumRequest, Failure
 
 from . import kind_lww
 
@@ -37,7 +37,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         node.stamps.observe(state[0][0])
         return {"value": kind_lww.show(state), "tag": state[0]}
 
-    async def first_after(asking: Asking, after: list[Any]) -> Any:
+    async def first_after(asking: QuorumRequest, after: list[Any]) -> Any:
         """Return the state of the first replica that has reached `after`."""
         waiting = set(asking.tasks.values())
         try:

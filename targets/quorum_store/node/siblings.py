@@ -19,9 +19,9 @@ from weakref import WeakValueDictionary
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
 from . import kind_siblings
-from .fields import clock_of, text_of
+from .fields import clock_field, text_field
 
-MOST_SIBLINGS = 20  # of at most 1 MiB each (serve.REQUEST_LIMIT), and other nodes may have added as many: a state must fit into a line
+MAX_SIBLINGS = 20  # of at most 1 MiB each (serve.REQUEST_LIMIT), and other nodes may have added as many: a state must fit into a line
 
 
 class Versions:
@@ -36,17 +36,17 @@ class Versions:
         lock = self.locks.setdefault(key, asyncio.Lock())
         async with lock:
             state = kind_siblings.write(self.node.cells.get("siblings", key), self.node.name, value, context)
-            if len(state["versions"]) > MOST_SIBLINGS:
-                raise self.node.refusal(f"{MOST_SIBLINGS} siblings exist, which is the limit: read them, merge, and write with the context")
+            if len(state["versions"]) > MAX_SIBLINGS:
+                raise self.node.refusal(f"{MAX_SIBLINGS} siblings exist, which is the limit: read them, merge, and write with the context")
             return await self.node.cells.join("siblings", key, state)
 
 
-def seen_by(message: Message, key: str, node: Node) -> dict[str, int]:
+def writer_context(message: Message, key: str, node: Node) -> dict[str, int]:
     """Return the versions of this key that the writer had seen, or {} if it sent no context."""
     context = message.get("context") or {}
     if context and not (isinstance(context, dict) and context.get("key") == key):
         raise node.refusal(f"context is {context!r:.80}, which no read of {key!r:.60} gave")
-    return clock_of(context, "seen", node)
+    return clock_field(context, "seen", node)
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
@@ -54,13 +54,13 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     versions = Versions(node)
 
     async def siblings(message: Message, deadline: float) -> Any:
-        key = text_of(message, "key", node)
+        key = text_field(message, "key", node)
         state = await node.coordinator.fetch(node.levels.plan(key, message), "siblings", key, deadline)
         return {"values": kind_siblings.show(state), "context": {"key": key, "seen": state["seen"]}}
 
     async def replace(message: Message, deadline: float) -> None:
-        key, value = text_of(message, "key", node), message.get("value")
-        plan, context = node.levels.plan(key, message), seen_by(message, key, node)
+        key, value = text_field(message, "key", node), message.get("value")
+        plan, context = node.levels.plan(key, message), writer_context(message, key, node)
         await node.coordinator.store(plan, "siblings", key, await versions.write(key, value, context), deadline)
 
     node.client_ops.update(siblings=siblings, replace=replace)

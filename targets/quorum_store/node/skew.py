@@ -21,16 +21,16 @@ import time
 from collections import deque
 from typing import Any
 
-from splitbrain.targets.quorum_runtime.intervals import Interval, meeting
+from splitbrain.targets.quorum_runtime.intervals import Interval, agreed_interval
 from splitbrain.targets.quorum_runtime.node import Message, Node
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure, majority
 
-from .fields import interval_of
-from .lines import Line, Offset, Seen
+from .fields import interval_field
+from .lines import Timeline, Offset, Measurement
 
-EVERY_S, ANSWER_S = 0.2, 0.4
-REQUESTS = 100  # number of latest requests whose clients' measurements are used, by majority
+MEASURE_INTERVAL_S, MEASURE_TIMEOUT_S = 0.2, 0.4
+MAX_CLIENT_MEASUREMENTS = 100  # number of latest requests whose clients' measurements are used, by majority
 
 
 class Monitor:
@@ -38,14 +38,14 @@ class Monitor:
 
     def __init__(self, node: Node, bound: float) -> None:
         self.node, self.bound = node, bound
-        self.line = Line()
-        self.seen: dict[str, Seen] = {}
-        self.by_clients: deque[Offset] = deque(maxlen=REQUESTS)  # how far this node's timeline is ahead of theirs
+        self.line = Timeline()
+        self.seen: dict[str, Measurement] = {}
+        self.by_clients: deque[Offset] = deque(maxlen=MAX_CLIENT_MEASUREMENTS)  # how far this node's timeline is ahead of theirs
         self.alarms: set[str] = set()  # active alarms
 
     def agreed(self, lines: list[Interval], of: int) -> Interval | None:
         """Return the intersection of a majority of these timelines' intervals, each widened by the allowed error at a start."""
-        return meeting([line.wider(self.bound / 4) for line in lines], majority(of))
+        return agreed_interval([line.wider(self.bound / 4) for line in lines], majority(of))
 
     def true_time(self) -> Interval | None:
         """Return the offset of true time from this node's timeline, or None if no majority agrees."""
@@ -83,7 +83,7 @@ class Monitor:
         """Make one round trip to a peer. Keep the result if it is more precise than the last, or the peer has restarted."""
         sent = time.monotonic()
         try:
-            answer = await self.node.replicas.once(name, {"op": "clock"}, ANSWER_S)
+            answer = await self.node.replicas.once(name, {"op": "clock"}, MEASURE_TIMEOUT_S)
         except Unreachable:
             return
         if "error" not in answer:
@@ -112,7 +112,7 @@ class Monitor:
         while True:
             await asyncio.gather(*(self.measure(name) for name in self.node.replicas.peers))
             self.alarm()
-            await asyncio.sleep(EVERY_S)
+            await asyncio.sleep(MEASURE_INTERVAL_S)
 
     async def answer_peer(self, message: Message, deadline: float) -> Message:
         """Answer a peer with this node's timeline, and its wall clock's offset from that."""
@@ -121,7 +121,7 @@ class Monitor:
     def answer_fields(self, request: Message) -> Message:
         """Return the same reading for every answer to a client, and store the measurement that the client sent."""
         if "clock" in request:
-            self.by_clients.append(Offset(interval_of(request, "clock", self.node), time.monotonic()))
+            self.by_clients.append(Offset(interval_field(request, "clock", self.node), time.monotonic()))
         return {"clock": self.line.reading(self.node.cells.epoch)}
 
     async def answer_time(self, message: Message, deadline: float) -> None:

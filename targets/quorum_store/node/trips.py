@@ -15,12 +15,12 @@ from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Message, Node
 
-KEPT = 4000  # the latest ones, all shown by `status`
+MAX_SAMPLES = 4000  # the latest ones, all shown by `status`
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Record the times. `status` shows them under "trips" as [seconds ago, "peer" or "own", milliseconds]."""
-    samples: deque[tuple[float, str, float]] = deque(maxlen=KEPT)
+    samples: deque[tuple[float, str, float]] = deque(maxlen=MAX_SAMPLES)
     own_replica = node.replicas.local
 
     def answered(message: Message, seconds: float) -> None:

@@ -1,0 +1,162 @@
+"""Explains a violation in sentences that a person can check against the history.
+
+"Not linearizable" explains nothing. A message must say which process read which value, and what had been acknowledged before. There is one
+sentence for each rule, and it names every operation that the rule needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, FAILED_CAS, READ, WRITE, Operation, show
+from splitbrain.checkers.linearizable.prepared import Stuck, step
+from splitbrain.checkers.linearizable.zones import Conflict
+
+MAX_OPS_IN_MESSAGE = 14  # maximum number of operations in a sentence; the witness has them all
+
+
+def explain_conflict(found: Conflict, operations: Sequence[Operation]) -> tuple[str, str | None]:
+    """Return the message and the kind of anomaly for a conflict between zones."""
+    ops = found.ops
+    if found.rule == "unwritten":
+        never = f"{show(ops[0].a)} was never written (or only by a write that certainly failed)"
+        return f"{ops[0].text()}, but {never}{_format_evidence(ops, 1)}.", "unwritten-value"
+    if found.rule == "early-read":
+        return f"{ops[1].text()} before the write of that value was even invoked: {ops[0].text()}.", "future-read"
+    if found.rule == "two-cas":
+        return (
+            f"{ops[1].text()} and {ops[2].text()}: both found {show(ops[1].a)}, which was written once; "
+            f"only one can have{_format_evidence(ops, 3)}.",
+            "lost-update",
+        )
+    if found.rule == "cycle":
+        return "these changes form a cycle: " + "; ".join(op.text() for op in ops) + ".", None
+    if found.rule == "order":
+        descriptions = "; ".join(op.text() for op in ops if op.call >= 0)
+        return (
+            "the changes fix the order of these values, but an operation on a later value had returned before one on an earlier value "
+            f"began: {descriptions}.",
+            _classify(ops),
+        )
+    return _explain_zones(found), _classify([op for op in ops if op.call >= 0])
+
+
+def _format_evidence(ops: Sequence[Operation], start: int) -> str:
+    """Return clauses that cite ops[start:], the operations that show that the crashed ones took effect."""
+    return "".join(f"; {op.text()}, so that change did happen" for op in ops[start:])
+
+
+def _explain_zones(found: Conflict) -> str:
+    stale = _explain_stale_read(found)
+    if stale is not None:
+        return stale
+    first, second = found.first, found.second
+    one, two = _format_value(first[0]), _format_value(second[0])
+    if found.rule == "inside":
+        return (
+            f"the register held {one} from the return of {first[0].text()} at least until the call of {first[1].text()}; but all of {two} "
+            f"lies within: {second[1].text()} and {second[0].text()}. No order puts {two} between without losing {one} for good."
+        )
+    return (
+        f"the register held {one} from the return of {first[0].text()} at least until the call of {first[1].text()}, and {two} from the "
+        f"return of {second[0].text()} at least until the call of {second[1].text()}. "
+        f"These spans overlap, and a register holds one value at a time."
+    )
+
+
+def _explain_stale_read(found: Conflict) -> str | None:
+    """Return a short message for the most common case, or None: a read returned an old value after a newer one was seen or acknowledged."""
+    reads = [op for op in found.ops if op.f == READ]
+    writes: dict[Any, Operation] = {op.written: op for op in found.ops if op.f != READ}
+    for read in sorted(reads, key=lambda op: op.call):
+        old = writes.get(read.a)
+        if old is None:
+            continue
+        for newer in sorted(found.ops, key=lambda op: op.ret):
+            value = newer.a if newer.f == READ else newer.written
+            new = writes.get(value)
+            if value == read.a or new is None or newer.ret >= read.call:
+                continue
+            if old.ret < new.call:
+                known = (
+                    "was there from the start"
+                    if old.call < 0
+                    else f"had been acknowledged (#{old.done}) before the write of {show(value)} was invoked (#{new.index})"
+                )
+                seen = newer.text() if newer is not new else f"{newer.text()}, acknowledged"
+                again = f"no order brings {show(read.a)} back after {show(value)}"
+                return f"{seen}; after that {read.text()}, though {show(read.a)} {known}: {again}."
+    return None
+
+
+def _classify(ops: Sequence[Operation]) -> str | None:
+    """Return "stale-read" if a read returned a value that had certainly been replaced before it began, else None."""
+    writes = {op.written: op for op in ops if op.f != READ}
+    for read in ops:
+        if read.f != READ:
+            continue
+        old = writes.get(read.a)
+        for other in ops:
+            value = other.a if other.f == READ else other.written
+            new = writes.get(value)
+            if value != read.a and new is not None and other.ret < read.call and (old is None or old.ret < new.call):
+                return "stale-read"
+    return None
+
+
+def _format_value(op: Operation) -> str:
+    return show(op.a if op.f == READ else op.written)
+
+
+def explain_stuck(stuck: Stuck, window: Sequence[Operation], operations: Sequence[Operation], initial: Any) -> tuple[str, str | None]:
+    """Return the message and the kind of anomaly for a search that got stuck on a window of a key's operations."""
+    held = next((op for op in window if op.f == HELD), None)
+    descriptions = [op.text() for op in window if op is not held]
+    if len(descriptions) > MAX_OPS_IN_MESSAGE:
+        descriptions = [*descriptions[:2], f"… {len(descriptions) - MAX_OPS_IN_MESSAGE} more", *descriptions[2 - MAX_OPS_IN_MESSAGE :]]
+    begin = f"The register starts as {show(initial)}" if held is None else f"{held.text()}, so the register held {show(held.a)} then"
+    states = " or ".join(show(state) for state in stuck.states)
+    return (
+        f"these operations have no order: {'; '.join(descriptions)}. {begin}; when {stuck.op.text()} returns, every order of what came before "
+        f"leaves {states}, {_format_reason(stuck)}."
+    ), _classify_stuck(stuck, operations, initial)
+
+
+def describe_next_ops(stuck: Stuck) -> list[dict[str, Any]]:
+    """List, for the stuck operation and all other pending ones, the states in which each is legal, and why it is not in the others."""
+    descriptions = []
+    for op in [stuck.op, *stuck.pending]:
+        possible = [f"is {show(state)}" for state in stuck.states if step(state, op)[0]]
+        why = f"it was refused, so the register did not hold {show(op.a)}" if op.f == FAILED_CAS else f"it needs {show(op.a)}"
+        impossible = [{"state": f"is {show(state)}", "why": why} for state in stuck.states if not step(state, op)[0]]
+        descriptions.append({"call": op.call, "possible": possible, "impossible": impossible})
+    return descriptions
+
+
+def _format_reason(stuck: Stuck) -> str:
+    """Return a clause on why neither the stuck operation nor any pending one can take effect."""
+    needs = [op for op in stuck.pending if op.f == CAS and not any(step(state, op)[0] for state in stuck.states)]
+    blocked_cas = "".join(f", and {op.text()} needs {show(op.a)}" for op in needs[:2])
+    if stuck.op.f == FAILED_CAS:
+        return f"which it asked for{blocked_cas}"
+    return f"but it needs {show(stuck.op.a)}{blocked_cas}"
+
+
+def _classify_stuck(stuck: Stuck, operations: Sequence[Operation], initial: Any) -> str | None:
+    """Return the kind of anomaly of the read that no order explains; None if the operation is not a read or the kind is uncertain."""
+    read = stuck.op
+    if read.f != READ:
+        return None
+    if read.a == initial:
+        return "stale-read"
+    strings = any(op.f == APPEND for op in operations)
+    seen = [op for op in operations if (op.f == READ and op.a == read.a) or (op.f in (WRITE, CAS) and op.written == read.a)]
+    if any(op.ret < read.call for op in seen):
+        return "stale-read"
+    if strings:
+        return "stale-read" if all(isinstance(state, str) and state.startswith(read.a) for state in stuck.states) else None
+    writes = [op for op in seen if op.f != READ]
+    if any(op.call < read.ret for op in writes):
+        return None
+    return "future-read" if writes else "unwritten-value"

@@ -1,0 +1,199 @@
+"""Search for an order of a component's start and commit events that satisfies a snapshot model, or show that none exists.
+
+Idea: split each transaction into a start and a commit. A ww, wr, process or real-time edge leads from a commit to a start, and an rw edge
+from a start to a commit. The events can be ordered if and only if (ww ∪ wr ∪ order) ; rw? is acyclic (checkers/serial/event_graph.py). Two
+transactions with unread appends to one key must not overlap, but their order is unknown. If b's start already reaches a's commit, a cannot
+come first, so b must.
+
+Invariant: every edge in the graph holds in every valid order. A path from a start to a commit never has two adjacent rw edges, so the model
+always forbids the cycle that it closes.
+
+Example: A and B both append to x unread, and A -rw-> B and B -rw-> A on other keys. Each starts before the other commits, so neither can
+come first, and snapshot isolation is refuted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from heapq import heapify, heappop, heappush
+from itertools import combinations, pairwise
+from typing import NamedTuple
+
+from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW
+from splitbrain.checkers.transactions.txns import NEVER, Txn
+
+MAX_EDGE_VISITS = 20_000_000  # maximum number of edges followed to find the forced order of appends
+ASSUMED = -1  # in place of an edge kind: an assumed order of two unread appends
+
+Following = Mapping[int, Sequence[tuple[int, int]]]
+
+
+class RefutationLine(NamedTuple):
+    """One line of a refutation: `first` cannot precede `second`, because `steps` (from, kind, to) would then form a cycle.
+
+    The ASSUMED steps are that order itself and orders that earlier lines established.
+    """
+
+    first: int
+    second: int
+    steps: list[tuple[int, int, int]]
+
+
+class EventGraph:
+    """The graph of the starts (2i) and commits (2i + 1) of a component's transactions.
+
+    `order` is the order that counts besides dependencies: "", "process" or "realtime".
+
+    successors  per event or helper vertex: the events that must follow it
+    priority    per vertex: its preferred position in a topological sort
+    lines       the refutation, once one is found
+    """
+
+    def __init__(self, txns: Sequence[Txn], members: Sequence[int], following: Following, order: str) -> None:
+        self.index_of = {number: i for i, number in enumerate(members)}
+        self.numbers, self.kinds, self.order_kind = members, dict[tuple[int, int], int](), PROCESS if order == "process" else REALTIME
+        self.lines: list[RefutationLine] = []
+        self.successors: list[list[int]] = [[event + 1] if event % 2 == 0 else [] for event in range(2 * len(members))]
+        self.priority = [2 * txns[number].call + commits for number in members for commits in (0, 1)]
+        for number in members:
+            source = 2 * self.index_of[number]
+            for target, kind in following.get(number, ()):
+                self.kinds[number, target] = kind
+                if target in self.index_of and kind == RW:
+                    self.successors[source].append(2 * self.index_of[target] + 1)
+                elif target in self.index_of:
+                    self.successors[source + 1].append(2 * self.index_of[target])
+        if order:
+            self._add_time_order([txns[number] for number in members], by_process=order == "process")
+
+    def _add_time_order(self, txns: Sequence[Txn], *, by_process: bool) -> None:
+        """Add a chain of helper vertices, or one chain per process, that puts each commit before all later invocations."""
+        events = [(txn.call, True, txn) for txn in txns]
+        events += [(txn.ret, False, txn) for txn in txns if txn.ret != NEVER]  # without unknown outcomes
+        frontier: dict[int, int] = {}
+        for _, begins, txn in sorted(events, key=lambda event: event[0]):
+            line, place = txn.process if by_process else 0, 2 * self.index_of[txn.number]
+            if begins and line in frontier:
+                self.successors[frontier[line]].append(place)
+            elif not begins:
+                helper = len(self.successors)
+                self.successors.append([])
+                self.priority.append(-1)
+                self.successors[place + 1].append(helper)
+                if line in frontier:
+                    self.successors[frontier[line]].append(helper)
+                frontier[line] = helper
+
+    def can_order(self, ties: Sequence[Sequence[int]]) -> bool:
+        """Return whether an order was found in which the transactions of each tie do not overlap. False is not a refutation."""
+        tied = [[self.index_of[number] for number in tie] for tie in ties]
+        return self._try_commit_order(tied) or (self._add_forced_orders(tied) and self._try_commit_order(tied))
+
+    def _try_commit_order(self, ties: Sequence[Sequence[int]]) -> bool:
+        """Guess that each tie follows the commit order of one topological sort, and return whether that leaves the graph acyclic."""
+        place = self._sort_topologically(self.successors)
+        if place is None:
+            return False
+        out = [list(targets) for targets in self.successors]
+        for tie in ties:
+            for first, second in pairwise(sorted(tie, key=lambda one: place[2 * one + 1])):
+                out[2 * first + 1].append(2 * second)
+        return self._sort_topologically(out) is not None
+
+    def _add_forced_orders(self, ties: Sequence[Sequence[int]]) -> bool:
+        """Add an edge for each pair that has only one possible order, until nothing changes.
+
+        Return False if a pair has no possible order (`lines` then holds the refutation) or if the work limit is reached.
+        """
+        pairs = sorted({pair for tie in ties for pair in combinations(sorted(tie), 2)})
+        edges = sum(map(len, self.successors))
+        known: list[RefutationLine] = []
+        changed, work = True, 0
+        while changed:
+            changed = False
+            for pair in list(pairs):
+                work += 2 * edges
+                if work > MAX_EDGE_VISITS:
+                    return False
+                # A path from b's start to a's commit rules out "a before b".
+                paths = [(a, b, self._find_path(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
+                closed = [RefutationLine(self.numbers[a], self.numbers[b], self._build_cycle(a, path)) for a, b, path in paths if path is not None]
+                if len(closed) == 2:
+                    self.lines = _select_needed_lines(known, closed)
+                    return False
+                if closed:
+                    known += closed
+                    ((a, b),) = [(a, b) for a, b, path in paths if path is None]
+                    # Only "a before b" remains. The new edge may decide other pairs in the next round.
+                    self.successors[2 * a + 1].append(2 * b)
+                    pairs.remove(pair)
+                    changed = True
+        return True
+
+    def _find_path(self, start: int, goal: int) -> list[int] | None:
+        """Return a shortest path from `start` to `goal`, or None."""
+        parent = {start: start}
+        frontier = [start]
+        while frontier and goal not in parent:
+            reached = []
+            for event in frontier:
+                for following in self.successors[event]:
+                    if following not in parent:
+                        parent[following] = event
+                        reached.append(following)
+            frontier = reached
+        if goal not in parent:
+            return None
+        path = [goal]
+        while path[-1] != start:
+            path.append(parent[path[-1]])
+        return path[::-1]
+
+    def _build_cycle(self, first: int, path: Sequence[int]) -> list[tuple[int, int, int]]:
+        """Return the cycle that results if `first` precedes the transaction at whose start the path begins."""
+        steps = [(self.numbers[first], ASSUMED, self.numbers[path[0] // 2])]
+        previous, by_order = path[0], False
+        for event in path[1:]:
+            if event >= 2 * len(self.numbers):  # a helper node
+                by_order = True
+                continue
+            if event // 2 != previous // 2:
+                pair = self.numbers[previous // 2], self.numbers[event // 2]
+                kind = self.kinds.get(pair, ASSUMED)
+                # An rw edge leaves a start, so a step that leaves a commit must be an assumed order instead.
+                if by_order or (kind == RW and previous % 2):
+                    kind = self.order_kind if by_order else ASSUMED
+                steps.append((pair[0], kind, pair[1]))
+            previous, by_order = event, False
+        return steps
+
+    def _sort_topologically(self, out: Sequence[Sequence[int]]) -> list[int] | None:
+        """Return each event's position in a topological sort that prefers invocation order, or None if there is a cycle."""
+        in_degree = [0] * len(out)
+        for targets in out:
+            for event in targets:
+                in_degree[event] += 1
+        ready = [(self.priority[event], event) for event, count in enumerate(in_degree) if not count]
+        heapify(ready)
+        place, count = [0] * len(out), 0
+        while ready:
+            _, event = heappop(ready)
+            place[event] = count
+            count += 1
+            for target in out[event]:
+                in_degree[target] -= 1
+                if not in_degree[target]:
+                    heappush(ready, (self.priority[target], target))
+        return place if count == len(out) else None
+
+
+def _select_needed_lines(known: Sequence[RefutationLine], last: Sequence[RefutationLine]) -> list[RefutationLine]:
+    """Return the last lines, preceded by the earlier lines that they depend on."""
+    wanted = {(line.first, line.second) for line in last}
+    kept = list(last)
+    used = {(source, target) for line in last for source, kind, target in line.steps if kind == ASSUMED} - wanted
+    for line in reversed(known):
+        if (line.second, line.first) in used:  # this line established that order
+            kept.insert(0, line)
+            used |= {(source, target) for source, kind, target in line.steps if kind == ASSUMED} - {(line.first, line.second)}
+    return kept

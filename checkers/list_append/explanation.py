@@ -1,0 +1,186 @@
+"""Explain list-append anomalies: name the transactions, give a sentence for each edge, and end with the contradiction.
+
+Long lists are shortened to their ends, but all ops are named.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from typing import Any
+
+from splitbrain.checkers.list_append.dependencies import Edges, Dependency
+from splitbrain.checkers.list_append.phenomena import Finding
+from splitbrain.checkers.list_append.versions import Versions
+from splitbrain.checkers.transactions.cycles import Cycle
+from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR, WW
+from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
+from splitbrain.checkers.transactions.txns import APPEND, Mop, Txn, to_json_value, format_value
+from splitbrain.harness.core.verdict import Anomaly
+
+MAX_QUOTED = 8  # maximum number of list elements shown in full
+
+
+def format_list(elements: Sequence[Hashable]) -> str:
+    """Format a list, shortening a long one to its ends."""
+    if len(elements) > MAX_QUOTED:
+        return f"[{' '.join(map(format_value, elements[:2]))} … {' '.join(map(format_value, elements[-4:]))}]"
+    return f"[{' '.join(map(format_value, elements))}]"
+
+
+def format_mop(mop: Mop) -> str:
+    """Format a micro-op."""
+    return f"append {format_value(mop.key)} {format_value(mop.value)}" if mop.kind == APPEND else f"r {format_value(mop.key)} {_format_read(mop.value)}"
+
+
+def _format_read(elements: Sequence[Hashable] | None) -> str:
+    return "?" if elements is None else format_list(elements)
+
+
+def explain_cycle(cycle: Cycle, versions: Versions, edges: Edges) -> Anomaly:
+    """Return the anomaly for a cycle."""
+    numbers = [source for source, _, _ in cycle.steps]
+    names = {number: f"T{i + 1}" for i, number in enumerate(numbers)}
+    txns = {number: versions.numbered[number] for number in numbers}
+    witness_edges = [build_witness_edge(step, names, versions, edges) for step in cycle.steps]
+    txn_text = format_txns(txns, names)
+    message = (
+        f"{txn_text}. {'; '.join(edge['why'] for edge in witness_edges)}: so {names[numbers[0]]} comes before itself, a contradiction."
+    )
+    return build_anomaly(cycle.type, message, {names[number]: txns[number] for number in numbers}, mop_to_json, {"edges": witness_edges})
+
+
+def format_txns(txns: Mapping[int, Txn], names: Mapping[int, str]) -> str:
+    """Format the transactions, each with its name."""
+    return ". ".join(format_txn(names[number], txn, format_mop) for number, txn in txns.items())
+
+
+def build_witness_edge(step: tuple[int, int, int], names: Mapping[int, str], versions: Versions, edges: Edges) -> dict[str, Any]:
+    """Return the witness entry for one step (from, kind, to) of a cycle."""
+    source, kind, target = step
+    edge: dict[str, Any] = {"from": names[source], "to": names[target], "kind": KINDS[kind], "key": None, "value": None}
+    if kind >= PROCESS:
+        return edge | {"why": explain_order_edge(kind, versions.numbered[source], versions.numbered[target], names[source], names[target])}
+    why = edges[source, target]
+    assert why.kind == kind
+    longest = versions.keys[why.key].longest
+    return edge | {
+        "key": to_json_value(why.key),
+        "value": to_json_value(why.element),
+        "why": _explain_dependency(why, names[source], names[target]),
+        "unread": why.unread,
+        "order": longest.txn.done if longest else None,
+    }
+
+
+def _explain_dependency(why: Dependency, first: str, second: str) -> str:
+    key, element = format_value(why.key), format_value(why.element)
+    if why.kind == WR:
+        return f"{second} observed {first}'s append of {element} to {key}"
+    if why.kind == WW and why.unread:
+        last = f"{first} appended {format_value(why.before)}, the last element that anyone read of {key}"
+        return f"{last}, and {second}'s append of {element} was never read, so it came later"
+    if why.kind == WW:
+        return f"{second} appended {element} to {key} after {first} appended {format_value(why.before)}"
+    assert why.kind == RW
+    if why.unread:
+        state = f"{key} empty" if why.before is None else f"{key} ending with {format_value(why.before)}"
+        return f"{first} observed {state}, and {second}'s append of {element} was never read, so it came later"
+    if why.before is None:
+        return f"{first} observed {key} empty, which {second} ended by appending {element}"
+    return f"{first} did not observe {second}'s append of {element} to {key}"
+
+
+def explain_finding(finding: Finding) -> Anomaly:
+    """Return the anomaly for a finding without a cycle."""
+    txns = list(dict.fromkeys(finding.txns))
+    names = {txn.number: f"T{i + 1}" for i, txn in enumerate(txns)}
+    sentence = _EXPLAINERS[finding.type](finding, [names[txn.number] for txn in finding.txns])
+    message = f"{'. '.join(format_txn(names[txn.number], txn, format_mop) for txn in txns[:MAX_QUOTED])}. {sentence}."
+    witness = {
+        "edges": [],
+        "key": to_json_value(finding.key),
+        "element": None if finding.element is None else to_json_value(finding.element),
+        "lists": [[to_json_value(element) for element in elements] for elements in finding.lists],
+    }
+    return build_anomaly(finding.type, message, {names[txn.number]: txn for txn in txns}, mop_to_json, witness, to_json_value(finding.key))
+
+
+def mop_to_json(mop: Mop) -> Any:
+    """Return what a micro-op appended or read, as JSON."""
+    return to_json_value(mop.value) if mop.kind == APPEND else _list_to_json(mop.value)
+
+
+def _list_to_json(elements: Sequence[Hashable] | None) -> list[Any] | None:
+    return None if elements is None else [to_json_value(element) for element in elements]
+
+
+def _explain_internal(finding: Finding, names: list[str]) -> str:
+    expected, found = finding.lists
+    must = f"by its own earlier micro-ops {names[0]} must find {format_value(finding.key)} ending with {format_list(expected)}"
+    return f"{must}, yet it read {format_list(found)}: a contradiction"
+
+
+def _explain_future_read(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {format_value(finding.element)} in {format_value(finding.key)} before it appended it: a contradiction"
+
+
+def _explain_garbage_read(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {format_value(finding.element)} in {format_value(finding.key)}, though it was never appended: a contradiction"
+
+
+def _explain_aborted_read(finding: Finding, names: list[str]) -> str:
+    return (
+        f"{names[0]} failed and so never appended {format_value(finding.element)} to {format_value(finding.key)}, yet {names[1]} read it: a contradiction"
+    )
+
+
+def _explain_intermediate_read(finding: Finding, names: list[str]) -> str:
+    key = format_value(finding.key)
+    seen = f"{names[1]} read {key} up to {format_value(finding.element)}, after which {names[0]} still appended to {key}"
+    return f"{seen}: {names[1]} saw {names[0]} half done, a contradiction"
+
+
+def _explain_dirty_update(finding: Finding, names: list[str]) -> str:
+    (dirty,), longest = finding.lists
+    return (
+        f"{names[0]} failed, yet {names[2]} read {format_value(finding.key)} as {format_list(longest)}, where its {format_value(dirty)} comes before {format_value(finding.element)} "
+        f"of {names[1]}: {names[1]} built on a write that never happened, a contradiction"
+    )
+
+
+def _explain_duplicate(finding: Finding, names: list[str]) -> str:
+    return f"{names[0]} read {format_value(finding.key)} with {format_value(finding.element)} twice, though it was appended at most once: a contradiction"
+
+
+def _explain_incompatible(finding: Finding, names: list[str]) -> str:
+    shorter, longer = map(format_list, finding.lists)
+    reads = f"{names[0]} read {format_value(finding.key)} as {shorter}, {names[-1]} as {longer}"
+    return f"{reads}: a list grows only at its end, so the first must be a prefix of the second, a contradiction"
+
+
+def _explain_lost_update(finding: Finding, names: list[str]) -> str:
+    return (
+        f"{', '.join(names)} all read {format_value(finding.key)} as {format_list(finding.lists[0])} and appended to it: "
+        f"only one of them can have come directly after what they read, a contradiction"
+    )
+
+
+def _explain_fractured(finding: Finding, names: list[str]) -> str:
+    (key, element), elements = finding.lists
+    seen = f"{names[1]} saw {names[0]}, whose {format_value(element)} it read in {format_value(key)}"
+    missed = f"{format_value(finding.key)} as {format_list(elements)}, without {names[0]}'s {format_value(finding.element)}"
+    return f"{seen}, yet read {missed}: it saw {names[0]} half done, a contradiction"
+
+
+_EXPLAINERS: dict[str, Callable[[Finding, list[str]], str]] = {
+    "internal": _explain_internal,
+    "future-read": _explain_future_read,
+    "garbage-read": _explain_garbage_read,
+    "G1a": _explain_aborted_read,
+    "G1b": _explain_intermediate_read,
+    "dirty-update": _explain_dirty_update,
+    "duplicate-elements": _explain_duplicate,
+    "incompatible-order": _explain_incompatible,
+    "lost-update": _explain_lost_update,
+    "fractured-read": _explain_fractured,
+}

@@ -1,0 +1,74 @@
+"""Check whether all acknowledged appends are still present at the end of a run, and on which nodes.
+
+A lost append and an append that a single read missed both appear as cycles; only the final reads show how many were lost. This needs a
+run's final phase, which reads each key on every node, so it does not apply to history files. Keys that some nodes did not answer for are
+left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator, Mapping
+
+from splitbrain.checkers.transactions.txns import to_hashable
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import AtEnd
+
+
+def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:
+    """Count the acknowledged appends that the final reads miss, in O(n)."""
+    start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
+    if start is None:
+        return []
+    appended: dict[Hashable, dict[Hashable, tuple[int, int]]] = {}  # key -> element -> invocation and acknowledgement of its append
+    final_reads: dict[Hashable, dict[str, frozenset[Hashable]]] = {}
+    first: dict[Hashable, int] = {}  # key -> when its final reads began
+    calls = _select_calls(history, start)
+    for invoke, done in calls:
+        if done is None or done.type != OK or not isinstance(done.value, list):
+            continue
+        final = invoke.time >= start and invoke.node is not None
+        for kind, key, value in done.value:
+            if kind == "append":
+                appended.setdefault(to_hashable(key), {})[to_hashable(value)] = (invoke.index, done.index)
+            elif final and kind == "r":
+                assert invoke.node is not None
+                final_reads.setdefault(to_hashable(key), {})[invoke.node] = frozenset(map(to_hashable, value or ()))
+                first.setdefault(to_hashable(key), invoke.index)
+    read = {node for by_node in final_reads.values() for node in by_node}
+    found, lost = AtEnd("appends"), dict[Hashable, dict[Hashable, tuple[int, int]]]()
+    for key, by_node in final_reads.items():
+        if by_node.keys() == read:
+            required = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first[key]]
+            if gone := found.add(required, by_node, [*read, *context.nodes]):
+                lost[key] = {element: appended[key][element] for element in gone}
+    found.lost = group_into_losses(_find_loss_intervals(calls, lost), history) if lost else []
+    return [found] if found.acknowledged else []
+
+
+def _select_calls(history: History, start: int) -> list[Call]:
+    """Return the transactions. For a long run, return only those that touch a key used at or after the time `start`."""
+    txns = history.txns
+    if txns is None or history.lines is None:
+        return list(history.calls())
+    import numpy as np
+
+    late = history.outline.time[txns.call] >= start
+    keys = {key for first, size in zip(txns.first[late], txns.size[late], strict=True) for key in txns.key[first : first + size].tolist()}
+    uses = np.flatnonzero(np.isin(txns.key, list(keys)))
+    chosen = (np.searchsorted(uses, txns.first + txns.size) > np.searchsorted(uses, txns.first)) & (txns.done >= 0)
+    return list(map(Call, txns.ops(txns.call[chosen]), txns.ops(txns.done[chosen])))
+
+
+def _find_loss_intervals(calls: list[Call], lost: Mapping[Hashable, Mapping[Hashable, tuple[int, int]]]) -> Iterator[Gap]:
+    """Yield the intervals in which the lost elements disappeared, according to all reads of their keys."""
+    reads: dict[Hashable, list[ReadResult]] = {key: [] for key in lost}
+    for invoke, done in calls:
+        if done is not None and done.type == OK and isinstance(done.value, list):
+            for kind, key, value in done.value:
+                if kind == "r" and to_hashable(key) in reads:
+                    reads[to_hashable(key)].append(ReadResult(invoke.index, done.index, frozenset(map(to_hashable, value or ()))))
+    for key, elements in lost.items():
+        yield from find_gaps(elements, reads[key])

@@ -1,0 +1,152 @@
+"""Measure the progress of consumers: acknowledged values that were never polled, consumer lag, and how often each value was consumed.
+
+Consumers that never reach the end of a log break no rule by what they read, so these metrics are needed to show the problem. Times are used
+only for metrics; whether an unseen value is an anomaly depends on the order of ops.
+
+An acknowledged value that was never polled is certainly missing only if a consumer positioned before it began a poll after the
+acknowledgement and got nothing. A consumer is known to be before it if the key was assigned to it and it either started from the beginning
+or has since polled an earlier value. A failed poll may have moved past the value, so the position is then unknown until the next ok poll.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterator
+from typing import Any, NamedTuple
+
+from splitbrain.checkers.log.logs import Logs, KeyValue
+from splitbrain.checkers.log.ops import LogOp
+from splitbrain.checkers.log.rules import LOST, UNSEEN, Consumer, Finding, find_violations
+
+QUANTILES = (0, 0.5, 0.95, 0.99, 1)
+SAMPLES = 32
+
+
+class EmptyPoll(NamedTuple):
+    """An empty ok poll by an assigned consumer. `whole` are the keys that it reads from the beginning, `last` its last polled ranks."""
+
+    op: LogOp
+    whole: frozenset[Hashable]
+    last: dict[Hashable, int]
+
+
+def list_unseen(logs: Logs, lost: set[KeyValue], final: bool) -> list[KeyValue]:
+    """Return the acknowledged values that were never polled and are not in `lost`. With `final`, only ok polls count."""
+    delivered = logs.read if final else logs.shown
+    return [
+        name
+        for name, senders in logs.senders.items()
+        if name not in delivered and name not in lost and any(sender.ok for sender in senders)
+    ]
+
+
+def find_confirmed_unseen(logs: Logs, names: list[KeyValue]) -> Iterator[Finding]:
+    """Yield a finding for each unseen value that a consumer positioned before it did not get."""
+    empties = list(_find_empty_polls(logs)) if names else []
+    for key, value in names:
+        writer = logs.writer((key, value))
+        if writer is None:
+            continue
+        places = logs.places.get((key, value), ())
+        rank = logs.rank[key][places[0]] if len(places) == 1 else None
+        for empty in reversed(empties):
+            if empty.op.call < writer.ret:
+                break
+            before = key in empty.whole or (rank is not None and key in empty.last and empty.last[key] < rank)
+            if before:
+                yield Finding(UNSEEN, key, (writer, empty.op), (value,))
+                break
+
+
+def _find_empty_polls(logs: Logs) -> Iterator[EmptyPoll]:
+    consumers: dict[int, Consumer] = {}
+    from_beginning: dict[int, frozenset[Hashable]] = {}
+    for op in logs.ops:
+        consumer = consumers.setdefault(op.process, Consumer())
+        if op.f in ("assign", "subscribe", "crash") and op.outcome != "fail":
+            consumer.forget(op)
+            held = from_beginning.get(op.process, frozenset())
+            from_beginning[op.process] = frozenset(op.keys) if op.seeks else held & frozenset(op.keys)
+        elif op.ok and op.asks:
+            consumer.polled.update({polled.key: (op, polled) for polled in op.polls})
+            if not op.polls and not consumer.subscribes:
+                ranks = {key: logs.index(last) for key, (_, last) in consumer.polled.items()}
+                known = {key: rank for key, rank in ranks.items() if rank is not None}
+                yield EmptyPoll(op, from_beginning.get(op.process, frozenset()), known)
+        elif op.asks and not op.ok:
+            consumer.forget_advanced(op)
+            from_beginning[op.process] = (
+                frozenset() if op.blind else from_beginning.get(op.process, frozenset()) - {polled.key for polled in op.polls}
+            )
+
+
+def consumer_metrics(logs: Logs, names: list[KeyValue]) -> dict[str, Any]:
+    """Return the metrics.
+
+    They are {"unseen": n, "unseen_over_time": [[ms, n], ...], "consumed": {times: values}, "lag_ms": quantiles, "worst_lag": {...}}.
+    """
+    times = Counter(len(logs.read.get(name, ())) for name, senders in logs.senders.items() if any(sender.ok for sender in senders))
+    found: dict[str, Any] = {"unseen": len(names), "unseen_over_time": _unseen_over_time(logs)}
+    found["consumed"] = {str(number): times[number] for number in sorted(times)}
+    lags = sorted(_lags(logs), key=lambda lag: lag[0])
+    if lags:
+        found["lag_ms"] = {str(q): round(lags[min(len(lags) - 1, int(q * len(lags)))][0] / 1e6, 6) for q in QUANTILES}
+        worst, key, op = lags[-1]
+        if worst:
+            found["worst_lag"] = {"ms": round(worst / 1e6, 6), "key": str(key), "op": op.call, "process": op.process}
+    return found
+
+
+def _unseen_over_time(logs: Logs) -> list[list[float]]:
+    """Return [ms, number of acknowledged but unpolled values] at up to 32 moments."""
+    events: list[tuple[int, int, int]] = []
+    for name, senders in logs.senders.items():
+        acked = min((sender.ret, sender.ended) for sender in senders)
+        if any(sender.ok for sender in senders):
+            events.append((*acked, 1))
+            if readers := logs.read.get(name):
+                first = min((reader.ret, reader.ended) for reader in readers)
+                events.append((*max(first, acked), -1))
+    events.sort()
+    level, series = 0, []
+    for _, ended, change in events:
+        level += change
+        series.append([round(ended / 1e6, 3), level])
+    return [series[(i + 1) * len(series) // SAMPLES - 1] for i in range(SAMPLES)] if len(series) > SAMPLES else series
+
+
+def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:
+    """Yield (lag in ns, key, poll). The lag is the age, when an ok poll began, of the first value that its process still had not seen."""
+    known: dict[tuple[Hashable, int], int] = {}
+    for op in logs.ops:
+        for entry in (*op.polls, *(op.sends if op.ok else ())):
+            rank = logs.index(entry)
+            if rank is not None and op.done is not None:
+                known[entry.key, rank] = min(op.ended, known.get((entry.key, rank), op.ended))
+    consumers: dict[int, Consumer] = {}
+    for op in logs.ops:
+        consumer = consumers.setdefault(op.process, Consumer())
+        if op.f in ("assign", "subscribe", "crash") and op.outcome != "fail":
+            consumer.forget(op)
+        elif op.ok and op.asks:
+            consumer.polled.update({polled.key: (op, polled) for polled in op.polls})
+            for key, (_, last) in consumer.polled.items():
+                rank = logs.index(last)
+                if rank is not None:
+                    yield max(0, op.began - known.get((key, rank + 1), op.began)), key, op
+
+
+def collect_findings(logs: Logs, final: bool, unfinished: bool = False) -> tuple[list[Finding], list[KeyValue]]:
+    """Return the findings without a cycle, and the unseen values.
+
+    `final` means that the history ends with polls of everything. `unfinished` means that the run has no final polls; a value that a
+    consumer group never delivered may then have been in a lost response, so it is not reported as lost.
+    """
+    found = list(find_violations(logs))
+    if unfinished and any(op.f == "subscribe" for op in logs.ops):
+        found = [one for one in found if one.type != LOST]
+    names = list_unseen(logs, {(one.key, one.values[0]) for one in found if one.type == LOST}, final)
+    if final:
+        writers = [(name, logs.writer(name)) for name in names]
+        return found + [Finding(UNSEEN, key, (writer,), (value,)) for (key, value), writer in writers if writer is not None], names
+    return found + list(find_confirmed_unseen(logs, names)), names

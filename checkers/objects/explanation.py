@@ -1,0 +1,77 @@
+"""Explains a violation: the window's operations, the states before them, and why no next operation is legal.
+
+"Not linearizable" explains nothing. The states that each order leaves, and what the next operation would need, do. The wording comes from
+the model's `state_text` and `why_not`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from splitbrain.checkers.objects.machine import MemoizedModel
+from splitbrain.checkers.objects.model import Model
+from splitbrain.checkers.objects.operations import Operation
+from splitbrain.checkers.objects.search import Start
+from splitbrain.checkers.objects.window import Window
+
+MAX_OPS_IN_MESSAGE = 14  # operations named in a message; the witness has them all
+MAX_STATES_IN_MESSAGE = 4  # states named in a message
+MAX_STATES_IN_WITNESS = 16  # states listed in a witness
+
+
+class NextOp(NamedTuple):
+    """An operation that was pending when the search got stuck: the states in which it is legal, and the others, each with a reason."""
+
+    op: Operation
+    possible: list[str]
+    impossible: list[tuple[str, str]]
+
+
+def describe_next_ops(window: Window, model: Model) -> list[NextOp]:
+    """Describe the operation at which the search got stuck, followed by the other pending ones."""
+    machine = MemoizedModel(model)
+    found = []
+    for op in [window.stuck.op, *window.stuck.pending]:
+        act = machine.intern_act(op)
+        possible, impossible = [], []
+        for state in window.stuck.reached[:MAX_STATES_IN_WITNESS]:
+            if machine.step(machine.intern_state(state), act):
+                possible.append(model.state_text(state))
+            else:
+                impossible.append((model.state_text(state), model.why_not(state, machine.views[act]) or "it is not possible there"))
+        found.append(NextOp(op, possible, impossible))
+    return found
+
+
+def explain_window(window: Window, model: Model, following: Sequence[NextOp]) -> str:
+    """Return the message: what happened, the state before it, and where and why every order fails."""
+    descriptions = [op.text() for op in window.operations]
+    if len(descriptions) > MAX_OPS_IN_MESSAGE:
+        descriptions = [*descriptions[:2], f"… {len(descriptions) - MAX_OPS_IN_MESSAGE} more", *descriptions[2 - MAX_OPS_IN_MESSAGE :]]
+    start = _join_alternatives([_format_start(start, model) for start in window.starts])
+    begin = f"{'At the start' if window.begin < 0 else f'After #{window.begin}'} the {model.name} {start}"
+    blocked = following[0]
+    reasons = list(dict.fromkeys(why for _, why in blocked.impossible))
+    leaves = _join_alternatives([model.state_text(state) for state in window.stuck.reached])
+    because = reasons[0] if len(reasons) == 1 else "in none of them is that possible"
+    also_blocked = [_format_blocked_op(other) for other in following[1:] if not other.possible and other.impossible][:2]
+    return (
+        f"these operations have no order that is possible for a {model.name}: {'; '.join(descriptions)}. {begin}; "
+        f"when {window.stuck.op.text()} returns, every order of earlier ops leaves one that {leaves}, but {because}{''.join(also_blocked)}."
+    )
+
+
+def _format_start(start: Start, model: Model) -> str:
+    done = f" (done by then: {', '.join(f'#{call}' for call in sorted(start.acted))})" if start.acted else ""
+    return model.state_text(start.state) + done
+
+
+def _join_alternatives(texts: Sequence[str]) -> str:
+    texts = list(dict.fromkeys(texts))
+    more = f" (or {len(texts) - MAX_STATES_IN_MESSAGE} more)" if len(texts) > MAX_STATES_IN_MESSAGE else ""
+    return " or ".join(texts[:MAX_STATES_IN_MESSAGE]) + more
+
+
+def _format_blocked_op(other: NextOp) -> str:
+    return f"; nor can {other.op.text()} act: {other.impossible[0][1]}"

@@ -1,0 +1,169 @@
+"""Explain register anomalies: name the transactions, give a sentence for each edge, and end with the contradiction."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any
+
+from splitbrain.checkers.rw_register.dependencies import Edges, Dependency
+from splitbrain.checkers.rw_register.fractured import Demand, FracturedRead
+from splitbrain.checkers.rw_register.version_order import INITIAL, LINEARIZABLE, READ_BEFORE_WRITE, PROCESS_ORDER, REAL_TIME, SEQUENTIAL, OrderClaim, CyclicVersions
+from splitbrain.checkers.rw_register.phenomena import Finding
+from splitbrain.checkers.transactions.cycles import Cycle
+from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR
+from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
+from splitbrain.checkers.transactions.txns import UNSEEN, Mop, Txn, to_json_value, format_value
+from splitbrain.harness.core.verdict import Anomaly
+
+MAX_QUOTED = 8  # the most transactions that one message quotes
+
+
+def format_mop(mop: Mop) -> str:
+    """Format a micro-op."""
+    return f"{mop.kind} {format_value(mop.key)} {_format_register(mop.value)}"
+
+
+def _format_register(value: Hashable) -> str:
+    return "?" if value is UNSEEN else "null" if value is None else format_value(value)
+
+
+def _to_json(value: Hashable) -> Any:
+    return None if value is None or value is UNSEEN else to_json_value(value)
+
+
+def _mop_to_json(mop: Mop) -> Any:
+    return _to_json(mop.value)
+
+
+def _name_txns(txns: Sequence[Txn]) -> dict[int, str]:
+    return {number: f"T{i + 1}" for i, number in enumerate(dict.fromkeys(txn.number for txn in txns))}
+
+
+def explain_cycle(cycle: Cycle, txns: Sequence[Txn], edges: Edges) -> Anomaly:
+    """Return the anomaly for a cycle. `edges` is the dependency graph that belongs to the cycle's type."""
+    steps: list[tuple[Txn, int, Dependency | Demand | None, Txn]] = []
+    for source, kind, target in cycle.steps:
+        why = edges.get((source, target)) if kind < PROCESS else None
+        assert kind >= PROCESS or (why is not None and why.kind == kind)
+        steps.append((txns[source], kind, why, txns[target]))
+    return _explain_steps(cycle.type, steps)
+
+
+def explain_fractured_read(fracture: FracturedRead) -> Anomaly:
+    """Return the anomaly for a fractured read."""
+    return _explain_steps("fractured-read", [(first, why.kind, why, second) for first, why, second in fracture.steps])
+
+
+def _explain_steps(type_: str, steps: Sequence[tuple[Txn, int, Dependency | Demand | None, Txn]]) -> Anomaly:
+    involved = [first for first, _, _, _ in steps]
+    involved += [why.reader for _, _, why, _ in steps if isinstance(why, Demand)]
+    names = _name_txns(involved)
+    witness_edges = [_build_witness_edge(first, kind, why, second, names) for first, kind, why, second in steps]
+    by_name = {names[txn.number]: txn for txn in involved}
+    mentioned = ". ".join(format_txn(name, txn, format_mop) for name, txn in by_name.items())
+    message = f"{mentioned}. {'; '.join(edge['why'] for edge in witness_edges)}: so T1 comes before itself, a contradiction."
+    return build_anomaly(type_, message, by_name, _mop_to_json, {"edges": witness_edges})
+
+
+def _build_witness_edge(first: Txn, kind: int, why: Dependency | Demand | None, second: Txn, names: dict[int, str]) -> dict[str, Any]:
+    name, other = names[first.number], names[second.number]
+    edge: dict[str, Any] = {"from": name, "to": other, "kind": KINDS[kind], "key": None, "value": None}
+    if why is None:
+        return edge | {"why": explain_order_edge(kind, first, second, name, other)}
+    edge |= {"key": to_json_value(why.key), "value": _to_json(why.value)}
+    if isinstance(why, Demand):
+        reader = names[why.reader.number]
+        seen = f"{reader} saw {name}, whose {_format_register(why.shown)} it read in {format_value(why.seen)}"
+        read_other = f"and yet read {format_value(why.key)} as {_format_register(why.value)} of {other}, though {name} wrote there too"
+        through = {"kind": "demand", "through": reader, "seen": to_json_value(why.seen), "shown": _to_json(why.shown)}
+        return edge | through | {"why": f"{seen}, {read_other}: so {name} came before {other}"}
+    if why.kind == WR:
+        return edge | {"why": f"{other} read {_format_register(why.value)} in {format_value(why.key)}, which {name} wrote"}
+    shown = None if why.claim is None else [why.claim.first.call, why.claim.second.call]
+    edge |= {"before": _to_json(why.before), "by": why.source, "shown": shown}
+    return edge | {"why": _explain_overwrite(why, name, other)}
+
+
+def _explain_overwrite(why: Dependency, name: str, other: str) -> str:
+    key, before, value = format_value(why.key), _format_register(why.before), _format_register(why.value)
+    if why.source == INITIAL:
+        return f"{name} read {key} as null, its state at the start, which {other} ended by writing {value}"
+    assert why.claim is not None
+    reason = _explain_claim(why.claim)
+    if why.kind == RW:
+        return f"{name} read {key} as {before}, which {other} replaced by {value} ({reason})"
+    return f"{name} set {key} to {before}, {other} later to {value} ({reason})"
+
+
+def _explain_claim(claim: OrderClaim) -> str:
+    """Return the reason for a claim: the transaction's own order if both versions come from one, else the source's reason."""
+    return _CLAIM_EXPLAINERS[READ_BEFORE_WRITE if claim.first is claim.second else claim.source](claim)
+
+
+def _format_ops(txn: Txn) -> str:
+    return "–".join(f"#{index}" for index in txn.ops)
+
+
+_CLAIM_EXPLAINERS: dict[str, Callable[[OrderClaim], str]] = {
+    READ_BEFORE_WRITE: lambda c: f"its writer, {_format_ops(c.first)}, had read {_format_register(c.before)} there",
+    PROCESS_ORDER: lambda c: f"process {c.first.process} wrote the one, {_format_ops(c.first)}, and then the other, {_format_ops(c.second)}",
+    REAL_TIME: lambda c: f"the write of {_format_register(c.before)} had completed, #{c.first.ret}, before this one was invoked, #{c.second.call}",
+    SEQUENTIAL: lambda c: f"process {c.first.process} read or wrote the one, {_format_ops(c.first)}, before the other, {_format_ops(c.second)}",
+    LINEARIZABLE: lambda c: (
+        f"a transaction that read or wrote the one had completed, #{c.first.ret}, before one that read or wrote the other "
+        f"was invoked, #{c.second.call}"
+    ),
+}
+
+
+def explain_cyclic_versions(found: CyclicVersions) -> Anomaly:
+    """Return the anomaly for contradictory claims about a version order."""
+    involved = [txn for claim in found.claims for txn in (claim.first, claim.second)]
+    names = _name_txns(involved)
+    by_name = {names[txn.number]: txn for txn in involved}
+    key = format_value(found.key)
+    claims = [
+        {
+            "before": _to_json(claim.before),
+            "after": _to_json(claim.after),
+            "by": claim.source,
+            "shown": [claim.first.call, claim.second.call],
+            "why": f"{key} was {_format_register(claim.before)} before it was {_format_register(claim.after)}: {_explain_claim(claim)}",
+        }
+        for claim in found.claims
+    ]
+    mentioned = ". ".join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])
+    null_note = " Nothing comes before null, the state at the start:" if found.claims[-1].after is None else ""
+    message = f"{mentioned}.{null_note} {'; '.join(str(claim['why']) for claim in claims)}: a contradiction."
+    witness = {"edges": [], "key": to_json_value(found.key), "claims": claims}
+    return build_anomaly("cyclic-versions", message, by_name, _mop_to_json, witness, to_json_value(found.key))
+
+
+def explain_finding(finding: Finding) -> Anomaly:
+    """Return the anomaly for a phenomenon without a cycle."""
+    names = _name_txns(finding.txns)
+    by_name = {names[txn.number]: txn for txn in finding.txns}
+    sentence = _EXPLAINERS[finding.type](finding, list(by_name))
+    message = f"{'. '.join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])}. {sentence}, a contradiction."
+    witness = {"edges": [], "key": to_json_value(finding.key), "value": _to_json(finding.value), "expected": _to_json(finding.expected)}
+    return build_anomaly(finding.type, message, by_name, _mop_to_json, witness, to_json_value(finding.key))
+
+
+_EXPLAINERS: dict[str, Callable[[Finding, list[str]], str]] = {
+    "internal": lambda f, n: (
+        f"By its own earlier micro-ops {n[0]} must read {_format_register(f.expected)} in {format_value(f.key)}, yet it read {_format_register(f.value)}"
+    ),
+    "future-read": lambda f, n: f"{n[0]} read {_format_register(f.value)} in {format_value(f.key)} before it wrote it",
+    "garbage-read": lambda f, n: f"{n[0]} read {_format_register(f.value)} in {format_value(f.key)}, though it was never written",
+    "G1a": lambda f, n: f"{n[0]} failed and so never wrote {_format_register(f.value)} to {format_value(f.key)}, yet {n[1]} read it",
+    "G1b": lambda f, n: (
+        f"{n[1]} read {_format_register(f.value)} in {format_value(f.key)}, after which {n[0]} still wrote there: {n[1]} saw {n[0]} half done"
+    ),
+    "dirty-update": lambda f, n: (
+        f"{n[0]} failed, yet {n[1]} read its {_format_register(f.value)} in {format_value(f.key)} and wrote there: it built on a write that never happened"
+    ),
+    "lost-update": lambda f, n: (
+        f"{', '.join(n)} all read {format_value(f.key)} as {_format_register(f.value)} and wrote it: "
+        f"only one of them can have come directly after what they read"
+    ),
+}

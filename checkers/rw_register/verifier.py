@@ -1,0 +1,204 @@
+"""Verify an rw-register witness against the history, edge by edge, using only the definitions.
+
+This is a second, simple implementation that shares no search code with the checker: it reads the ops itself and looks everything up
+naively. Witnesses of the complete searches (complete.py) are passed to their own verifiers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+from splitbrain.checkers.serial.verifier import verify_witness as of_orders
+from splitbrain.checkers.transactions.verifier import classify_cycle, is_simple_cycle, is_same_value
+from splitbrain.checkers.transactions.txns import select_mops_op
+from splitbrain.checkers.weak_isolation.verifier import verify_witness as of_levels
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.verdict import Anomaly
+
+
+class _Txn(NamedTuple):
+    call: int
+    ret: int | None
+    outcome: str
+    process: int | str
+    mops: list[Any]
+
+    def writes(self, key: Any) -> list[Any]:
+        return [value for f, k, value in self.mops if f == "w" and is_same_value(k, key)]
+
+    def reads(self, key: Any) -> list[Any]:
+        """Return the values read from the key. A null in a transaction with unknown outcome is not a result."""
+        found = [value for f, k, value in self.mops if f == "r" and is_same_value(k, key)]
+        return [value for value in found if self.outcome == "ok" or (self.outcome == "info" and value is not None)]
+
+    def first_access(self, key: Any) -> tuple[str, Any] | None:
+        """Return (f, value) of the first micro-op on the key, or None."""
+        return next(((f, value) for f, k, value in self.mops if is_same_value(k, key)), None)
+
+    def has_read(self, key: Any, value: Any) -> bool:
+        return any(is_same_value(value, other) for other in self.reads(key))
+
+    def wrote_last(self, key: Any, value: Any) -> bool:
+        """Return whether the value is this transaction's last write to the key."""
+        return bool(self.writes(key)) and is_same_value(self.writes(key)[-1], value)
+
+    def read_first(self, key: Any, value: Any) -> bool:
+        return self.first_access(key) is not None and self.first_access(key)[0] == "r" and is_same_value(self.first_access(key)[1], value)  # type: ignore[index]
+
+
+def verify_witness(history: History, anomaly: Anomaly) -> bool:
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history.
+
+    An edge "by" an assumed source (wfr-keys, sequential-keys, linearizable-keys) is verified under that assumption.
+    """
+    if "edges" not in anomaly.witness:
+        return of_orders(history, anomaly)
+    if any("reader" in part for part in (anomaly.witness, *anomaly.witness["edges"])):  # found by the search for causal orders
+        return of_levels(history, anomaly)
+    all_txns = list(_read_txns(history))
+    txns = {txn.call: txn for txn in all_txns}
+    named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
+    quoted_txns = {name: txn for name, txn in named.items() if txn is not None}
+    if len(quoted_txns) < len(named) or not all(_matches_quote(quoted_txns[quoted["name"]], quoted) for quoted in anomaly.witness["txns"]):
+        return False
+    if anomaly.type == "cyclic-versions":
+        return _verify_cyclic_versions(anomaly.witness["key"], anomaly.witness["claims"], txns)
+    edges = anomaly.witness["edges"]
+    if not edges:
+        return _verify_phenomenon(anomaly, list(quoted_txns.values()), all_txns)
+    if not is_simple_cycle(edges) or not all(_verify_edge(edge, quoted_txns, txns, all_txns) for edge in edges):
+        return False
+    kinds = [edge["kind"] for edge in edges]
+    if anomaly.type == "fractured-read":
+        has_null_read = sorted(kinds) == ["rw", "wr"] and all(edge.get("by") in (None, "initial") for edge in edges)
+        return has_null_read or ("demand" in kinds and set(kinds) <= {"wr", "ww", "demand"})
+    return "demand" not in kinds and classify_cycle(edges) == anomaly.type
+
+
+def _matches_quote(txn: _Txn, quoted: dict[str, Any]) -> bool:
+    return is_same_value([list(mop) for mop in txn.mops], quoted["value"]) and txn.outcome == quoted["outcome"]
+
+
+def _read_txns(history: History) -> Iterator[_Txn]:
+    for call in history.calls():
+        (invoke, done), outcome = call, call.outcome
+        op, seen = select_mops_op(call)
+        mops = [list(mop) for mop in op.value]
+        for mop in mops:
+            if mop[0] == "r" and not seen:
+                mop[2] = None
+        yield _Txn(invoke.index, None if done is None or outcome == "info" else done.index, outcome, invoke.process, mops)
+
+
+def _is_committed(txn: _Txn, all_txns: list[_Txn]) -> bool:
+    """Return whether the transaction was acknowledged, or has an unknown outcome and a committed transaction read its value."""
+    if txn.outcome != "info":
+        return txn.outcome == "ok"
+    known = [other for other in all_txns if other.outcome == "ok"]
+    while txn not in known:
+        more = [
+            other
+            for other in all_txns
+            if other.outcome == "info"
+            and other not in known
+            and any(f == "w" and reader.has_read(key, value) for f, key, value in other.mops for reader in known if reader is not other)
+        ]
+        if not more:
+            return False
+        known += more
+    return True
+
+
+def _verify_edge(edge: dict[str, Any], quoted_txns: dict[str, _Txn], txns: dict[int, _Txn], all_txns: list[_Txn]) -> bool:
+    first, second = quoted_txns[edge["from"]], quoted_txns[edge["to"]]
+    key, value = edge["key"], edge["value"]
+    if not (_is_committed(first, all_txns) and _is_committed(second, all_txns)):
+        return False
+    if edge["kind"] in ("process", "realtime"):
+        return _is_ordered(edge["kind"], first, second)
+    if edge["kind"] == "wr":
+        return any(is_same_value(value, written) for written in first.writes(key)) and second.has_read(key, value)
+    if edge["kind"] == "demand":
+        through = quoted_txns[edge["through"]]
+        seen, shown = edge["seen"], edge["shown"]
+        saw = any(is_same_value(shown, written) for written in first.writes(seen)) and through.has_read(seen, shown)
+        read_other = any(is_same_value(value, written) for written in second.writes(key)) and through.has_read(key, value)
+        return saw and read_other and bool(first.writes(key)) and first is not second and _is_committed(through, all_txns)
+    if not second.wrote_last(key, value) or not _verify_claim(
+        edge.get("by", ""), key, edge.get("before"), value, edge.get("shown"), txns, all_txns
+    ):
+        return False
+    if edge["kind"] == "rw":
+        return first.has_read(key, edge.get("before"))
+    return edge["kind"] == "ww" and edge["by"] not in ("initial", "read-before-write") and first.wrote_last(key, edge.get("before"))
+
+
+def _is_ordered(kind: str, first: _Txn, second: _Txn) -> bool:
+    same_process = first.process == second.process
+    return same_process == (kind == "process") and first.outcome == "ok" and first.ret is not None and first.ret < second.call
+
+
+def _verify_claim(by: str, key: Any, before: Any, after: Any, shown: list[int] | None, txns: dict[int, _Txn], all_txns: list[_Txn]) -> bool:
+    """Return whether the source `by` shows that `before` precedes `after`, through the two transactions invoked at `shown`."""
+    if by == "initial":
+        return before is None and after is not None
+    if shown is None or shown[0] not in txns or shown[1] not in txns:
+        return False
+    first, second = txns[shown[0]], txns[shown[1]]
+    if not (_is_committed(first, all_txns) and _is_committed(second, all_txns)) or is_same_value(before, after):
+        return False
+    if by in ("read-before-write", "wfr-keys"):
+        return first is second and first.read_first(key, before) and first.wrote_last(key, after)
+    if by in ("process", "realtime"):
+        return _is_ordered(by, first, second) and first.wrote_last(key, before) and second.wrote_last(key, after)
+    if by in ("sequential-keys", "linearizable-keys") and first is second:
+        return first.read_first(key, before) and first.wrote_last(key, after)
+    if by == "sequential-keys" and not _is_ordered("process", first, second):
+        return False
+    if by == "linearizable-keys" and (first.outcome != "ok" or first.ret is None or first.ret >= second.call):
+        return False
+    left = first.wrote_last(key, before) if first.writes(key) else first.read_first(key, before)
+    entry = second.first_access(key)
+    right = second.read_first(key, after) if entry is not None and entry[0] == "r" and second.reads(key) else second.wrote_last(key, after)
+    return by in ("sequential-keys", "linearizable-keys") and left and right
+
+
+def _verify_cyclic_versions(key: Any, claims: list[dict[str, Any]], txns: dict[int, _Txn]) -> bool:
+    all_txns = list(txns.values())
+    if not all(_verify_claim(c["by"], key, c["before"], c["after"], c["shown"], txns, all_txns) for c in claims):
+        return False
+    if len(claims) == 1:
+        return claims[0]["after"] is None
+    return all(is_same_value(claim["after"], following["before"]) for claim, following in zip(claims, [*claims[1:], claims[0]], strict=True))
+
+
+def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], all_txns: list[_Txn]) -> bool:
+    key, value = anomaly.witness["key"], anomaly.witness["value"]
+    first, last = quoted_txns[0], quoted_txns[-1]
+    if not _is_committed(last, all_txns):
+        return False
+    read = last.has_read(key, value)
+    wrote_value = any(is_same_value(value, written) for written in first.writes(key))
+    if anomaly.type == "internal":
+        return _contradicts_itself(first, key)
+    if anomaly.type == "future-read":
+        at = [i for i, (f, k, v) in enumerate(first.mops) if f == "r" and is_same_value(k, key) and is_same_value(v, value)]
+        return read and bool(at) and any(f == "w" and is_same_value(k, key) and is_same_value(v, value) for f, k, v in first.mops[at[0] :])
+    if anomaly.type == "garbage-read":
+        return read and value is not None and not any(is_same_value(value, written) for txn in all_txns for written in txn.writes(key))
+    if anomaly.type == "G1a":
+        return read and wrote_value and first.outcome == "fail"
+    if anomaly.type == "G1b":
+        return read and wrote_value and first is not last and first.outcome != "fail" and not first.wrote_last(key, value)
+    if anomaly.type == "dirty-update":
+        return read and wrote_value and first.outcome == "fail" and last.read_first(key, value) and bool(last.writes(key))
+    assert anomaly.type == "lost-update", anomaly.type
+    return len(quoted_txns) > 1 and all(_is_committed(t, all_txns) and t.read_first(key, value) and bool(t.writes(key)) for t in quoted_txns)
+
+
+def _contradicts_itself(txn: _Txn, key: Any) -> bool:
+    """Return whether some read of the key differs from the transaction's previous micro-op on it."""
+    accesses = [(f, v) for f, k, v in txn.mops if is_same_value(k, key) and (f == "w" or v is not None or txn.outcome == "ok")]
+    return any(f == "r" and not is_same_value(value, before) for (_, before), (f, value) in pairwise(accesses))

@@ -1,0 +1,180 @@
+"""The graph that every order must respect: nodes for transaction events, and edges for what is certain.
+
+Serializability and snapshot isolation both become one question: can a graph with some choices be ordered? Under serializability a
+transaction is one event. Under snapshot isolation it is two, a start and a commit. The versions that it read or overwrote were committed
+before its start, and the versions that overwrote its reads were committed after its start.
+
+Invariant: the starts and commits can be ordered if and only if (order ∪ wr ∪ ww) ; rw? is acyclic. An rw edge leaves a start and ends at a
+commit, from which only other kinds continue, so a cycle of events never has two adjacent rw edges.
+
+Example: write skew, A -rw-> B -rw-> A, is a cycle if each transaction is one event. With two events it only says that each starts before
+the other commits, which snapshot isolation allows.
+
+Helper nodes keep the graph linear in size: one for each run of completions (real time), and one for all readers of a version. A path
+through a helper is one edge in the explanation.
+
+Source: Viper, EuroSys 2023 (BC-polygraphs); Cerone & Gotsman 2018.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Sequence
+from typing import NamedTuple
+
+from splitbrain.checkers.serial.chains import Chain, Chains
+from splitbrain.checkers.serial.problem import START
+from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW, WR, WW
+from splitbrain.harness.core.op import OK
+
+FIRST_TXN = len((WW, WR, RW, PROCESS, REALTIME))  # edge kind: the file's first transaction precedes all others
+START_TO_COMMIT = FIRST_TXN + 1  # edge kind: from a transaction's start to its commit
+HELPER = -1
+
+
+class EdgeReason(NamedTuple):
+    """The reason for an edge. `key` is set for ww, wr and rw. For rw, `source` is the writer of the version that was read, or START."""
+
+    kind: int
+    key: Hashable = None
+    source: int = START
+
+
+class RequiredOrder(NamedTuple):
+    """The orders to respect besides reads and writes.
+
+    sessions, real_time  whether session order and real-time order apply
+    first                a transaction that precedes all others, or None
+    lag                  a transaction precedes only those invoked this many positions after its completion
+    """
+
+    sessions: bool = False
+    real_time: bool = False
+    first: int | None = None
+    lag: int = 0
+
+
+class EventGraph:
+    """The nodes and the certain edges.
+
+    start, commit        transaction -> its node; the same node under serializability
+    txn                  per node: its transaction, or HELPER
+    source, target, why  per edge
+    readers              chain number -> the node that stands for all certain readers of its last version, if there are any
+    """
+
+    def __init__(self, chains: Chains, order: RequiredOrder, *, snapshots: bool) -> None:
+        self.chains, self.problem = chains, chains.problem
+        taken = self.problem.taken
+        step = 2 if snapshots else 1
+        self.start = {number: step * i for i, number in enumerate(taken)}
+        self.commit = {number: node + step - 1 for number, node in self.start.items()}
+        self.txn = [number for number in taken for _ in range(step)]
+        self.source: list[int] = []
+        self.target: list[int] = []
+        self.why: list[EdgeReason] = []
+        self.readers: dict[int, int] = {}
+        if snapshots:
+            for number in taken:
+                self._add_edge(self.start[number], self.commit[number], EdgeReason(START_TO_COMMIT))
+        self._add_required_order(order)
+        self._add_reads()
+        for key, of_key in chains.by_key.items():
+            self._add_chains(key, of_key)
+
+    def add_helper(self) -> int:
+        """Add and return a node that belongs to no transaction."""
+        self.txn.append(HELPER)
+        return len(self.txn) - 1
+
+    def _add_edge(self, source: int, target: int, why: EdgeReason) -> None:
+        self.source.append(source)
+        self.target.append(target)
+        self.why.append(why)
+
+    def _add_required_order(self, order: RequiredOrder) -> None:
+        txns, taken = self.problem.txns, self.problem.taken
+        if order.first is not None and order.first in self.start and txns[order.first].outcome == OK:
+            for number in taken:
+                if number != order.first:
+                    self._add_edge(self.commit[order.first], self.start[number], EdgeReason(FIRST_TXN))
+        if order.sessions:
+            before: dict[int, int] = {}
+            for number in taken:  # by invocation, as read_register_txns numbers them
+                process = txns[number].process
+                if process in before:
+                    self._add_edge(self.commit[before[process]], self.start[number], EdgeReason(PROCESS))
+                if txns[number].outcome == OK:
+                    before[process] = number
+        if order.real_time:
+            self._add_real_time(order.lag)
+
+    def _add_real_time(self, lag: int) -> None:
+        """Add real-time order as a chain of helpers, one for each run of completions that no invocation interrupts."""
+        txns = self.problem.txns
+        moments = [(txns[n].call, n, True) for n in self.problem.taken]
+        moments += [(txns[n].ret + lag, n, False) for n in self.problem.taken if txns[n].outcome == OK]
+        batch: list[int] = []
+        newest, why = HELPER, EdgeReason(REALTIME)
+        for _, number, begins in sorted(moments):
+            if not begins:
+                batch.append(number)
+                continue
+            if batch:
+                node = self.add_helper()
+                if newest != HELPER:
+                    self._add_edge(newest, node, why)
+                for done in batch:
+                    self._add_edge(self.commit[done], node, why)
+                newest, batch = node, []
+            if newest != HELPER:
+                self._add_edge(newest, self.start[number], why)
+
+    def _add_reads(self) -> None:
+        """Add the edges of certain reads: wr, and rw to the version that certainly comes next."""
+        start, commit = self.start, self.commit
+        for (key, source), readers in self.chains.seen_by.items():
+            following = self.chains.after.get((key, source))
+            if source != START:
+                self._add_edges([commit[source]] * len(readers), [start[reader] for reader in readers], EdgeReason(WR, key))
+            if following is not None:
+                self._add_edges([start[reader] for reader in readers], [commit[following]] * len(readers), EdgeReason(RW, key, source))
+        for (key, source), update in self.chains.after.items():
+            if source != START:
+                self._add_edge(commit[source], start[update], EdgeReason(WR, key))
+
+    def _add_edges(self, sources: list[int], targets: list[int], why: EdgeReason) -> None:
+        self.source += sources
+        self.target += targets
+        self.why += [why] * len(sources)
+
+    def _add_chains(self, key: Hashable, chains: Sequence[Chain]) -> None:
+        """Add a node for the readers of each chain's last version, and put the initial version and its chain first."""
+        if len(chains) > 1:
+            for chain in chains:
+                if chain.readers:
+                    self.readers[chain.number] = self._join_readers(key, chain.last, chain.readers)
+            if chains[0].initial:
+                for chain in chains[1:]:
+                    for edge in self.edges_if_before(chains[0], chain):
+                        self._add_edge(*edge)
+        null_readers = self.chains.seen_by.get((key, START), ())
+        if null_readers and not chains[0].initial:
+            node = self._join_readers(key, START, null_readers)
+            for chain in chains:
+                self._add_edge(node, self.commit[chain.head], EdgeReason(RW, key, START))
+
+    def _join_readers(self, key: Hashable, source: int, readers: Sequence[int]) -> int:
+        """Return one node that follows the starts of all these readers."""
+        if len(readers) == 1:
+            return self.start[readers[0]]
+        node = self.add_helper()
+        for reader in readers:
+            self._add_edge(self.start[reader], node, EdgeReason(RW, key, source))
+        return node
+
+    def edges_if_before(self, first: Chain, second: Chain) -> list[tuple[int, int, EdgeReason]]:
+        """Return the edges that hold if chain `first` precedes chain `second`."""
+        edges = [(self.commit[first.last], self.start[second.head], EdgeReason(WW, first.key))]
+        if first.number in self.readers:
+            edges.append((self.readers[first.number], self.commit[second.head], EdgeReason(RW, first.key, first.last)))
+        return edges

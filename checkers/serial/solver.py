@@ -1,0 +1,270 @@
+"""A conflict-driven clause-learning SAT solver whose theory is the acyclicity of a graph.
+
+Idea: each literal adds edges to the graph when it is assigned. If an edge would close a cycle, the literals on that cycle cannot all be
+true, which is a conflict clause like any other.
+
+Invariant: every learned clause follows from the cycles and the given clauses. So a conflict without any decision shows that no choice has
+an order, and a complete assignment has one: the order in which the graph is kept.
+
+Example: literal p adds a -> b, q adds c -> a, and b -> c is certain. With p assigned, assigning q closes a cycle and gives the clause (not
+p or not q). The solver jumps back and assigns not q.
+
+Variables are decided in a fixed order (most active, then oldest) and there are no restarts, so the same input takes the same steps. A
+variable is first tried in the direction of the current order.
+
+Source: Marques-Silva & Sakallah 1999; Moskewicz et al. 2001 (watched literals, activity); Bayless et al., MonoSAT, AAAI 2015.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from heapq import heappop, heappush
+
+from splitbrain.checkers.serial.incremental_order import OrderedGraph
+
+ACTIVITY_GROWTH = 1.05  # each conflict weighs this much more than the previous one
+MAX_ACTIVITY = 1e100  # larger activities are scaled down
+
+
+class CycleClause(list[int]):
+    """A clause that forbids a cycle. `edges` are the cycle's edges as (source, target, literal)."""
+
+    edges: tuple[tuple[int, int, int], ...] = ()
+
+
+def negated(literal: int) -> int:
+    """Return the opposite literal. Variable v has the literals 2v (true) and 2v + 1 (false)."""
+    return literal ^ 1
+
+
+class Solver:
+    """The solver. `conflicts` counts the conflicts so far."""
+
+    def __init__(self, graph: OrderedGraph, prefers: Callable[[int], bool]) -> None:
+        """`prefers` is called when a variable is first decided, and returns the value to try."""
+        self.graph, self._prefers = graph, prefers
+        self.edges: list[list[tuple[int, int]]] = []  # per literal: the edges that it adds
+        self.value: list[int] = []  # per variable: 1, 0, or -1 if unassigned
+        self._saved: list[int] = []  # per variable: its previous value, which is tried first
+        self._level: list[int] = []  # per variable: the decision level of its assignment
+        self._reason: list[int] = []  # per variable: the clause that implied it, or -1 for a decision
+        self._activity: list[float] = []
+        self._weight = 1.0
+        self._open: list[tuple[float, int]] = []  # a heap of (-activity, variable); may contain assigned variables
+        self.clauses: list[list[int]] = []
+        self.derived_from: list[tuple[int, ...]] = []  # per clause: those it was learned from; () if given or a cycle
+        self._watches: list[list[int]] = []  # per literal: the clauses that watch it
+        self._trail: list[int] = []  # the true literals in order of assignment
+        self._level_starts: list[tuple[int, int]] = []  # per level: the lengths of trail and graph before its decision
+        self._next = 0  # the first entry of the trail that has not been propagated
+        self._base = len(graph.source)
+        self.conflicts = 0
+        self.failed: list[int] | None = None  # clauses that together contradict each other
+
+    def add_variable(self, when_true: Sequence[tuple[int, int]] = (), when_false: Sequence[tuple[int, int]] = ()) -> int:
+        """Add a variable with the edges that each of its values adds, and return its number."""
+        number = len(self.value)
+        self.edges += [list(when_true), list(when_false)]
+        self.value.append(-1)
+        self._saved.append(-1)
+        self._level.append(0)
+        self._reason.append(-1)
+        self._activity.append(0.0)
+        self._watches += [[], []]
+        heappush(self._open, (0.0, number))
+        return number
+
+    def add_clause(self, literals: Sequence[int]) -> None:
+        """Add a clause. All decisions are undone first."""
+        self._backtrack(0)
+        self._add(list(literals), ())
+
+    def _add(self, literals: list[int], learned_from: tuple[int, ...]) -> int:
+        number = len(self.clauses)
+        self.clauses.append(literals)
+        self.derived_from.append(learned_from)
+        if len(literals) > 1:
+            # Watch two literals that are not false or, failing that, those that became false last.
+            literals.sort(key=self._watch_order)
+            self._watches[literals[0]].append(number)
+            self._watches[literals[1]].append(number)
+        if all(self._has_value(literal, 0) for literal in literals):
+            self._collect_unsat_core(number)
+        elif self.value[literals[0] >> 1] < 0 and all(self._has_value(literal, 0) for literal in literals[1:]):
+            self._assign(literals[0], number)
+        return number
+
+    def _watch_order(self, literal: int) -> tuple[int, int]:
+        variable = literal >> 1
+        return (-self._level[variable] if self._has_value(literal, 0) else -len(self._level_starts) - 1, literal)
+
+    def _has_value(self, literal: int, value: int) -> bool:
+        return self.value[literal >> 1] == value ^ (literal & 1) if self.value[literal >> 1] >= 0 else False
+
+    def _assign(self, literal: int, reason: int) -> None:
+        variable = literal >> 1
+        self.value[variable] = 1 - (literal & 1)
+        self._level[variable] = len(self._level_starts)
+        self._reason[variable] = reason
+        self._trail.append(literal)
+
+    def run(self, budget: int | None) -> bool | None:
+        """Search for an assignment.
+
+        Return True if all variables are assigned, so that the graph's order is a solution; False if there is none, with the reason in
+        `failed`; or None if the budget of conflicts is spent.
+        """
+        while self.failed is None:
+            conflict = self._propagate()
+            if conflict is not None:
+                self.conflicts += 1
+                if not self._level_starts:
+                    self._collect_unsat_core(conflict)
+                    break
+                self._learn(conflict)
+                if budget is not None and self.conflicts > budget:
+                    return None
+            elif not self._decide():
+                return True
+        return False
+
+    def _decide(self) -> bool:
+        while self._open:
+            variable = heappop(self._open)[1]
+            if self.value[variable] < 0:
+                saved = self._saved[variable]
+                positive = self._prefers(variable) if saved < 0 else bool(saved)
+                self._level_starts.append((len(self._trail), len(self.graph.source)))
+                self._assign(2 * variable + (not positive), -1)
+                return True
+        return False
+
+    def _propagate(self) -> int | None:
+        """Add the edges and implications of all new assignments. Return a violated clause, or None."""
+        while self._next < len(self._trail):
+            literal = self._trail[self._next]
+            self._next += 1
+            for source, target in self.edges[literal]:
+                path = self.graph.add(source, target, literal)
+                if path is not None:
+                    return self._add_cycle_clause(path, (source, target, literal))
+            violated = self._update_watches(negated(literal))
+            if violated is not None:
+                return violated
+        return None
+
+    def _add_cycle_clause(self, path: Sequence[int], closing: tuple[int, int, int]) -> int:
+        graph = self.graph
+        edges = (closing, *((graph.source[edge], graph.target[edge], graph.literal[edge]) for edge in path))
+        clause = CycleClause(sorted({negated(literal) for _, _, literal in edges if literal >= 0}))
+        clause.edges = edges
+        self.clauses.append(clause)
+        self.derived_from.append(())
+        return len(self.clauses) - 1
+
+    def _update_watches(self, false: int) -> int | None:
+        """Update the clauses that watch a literal that just became false. Return a violated clause, or None."""
+        watching, kept = self._watches[false], []
+        for at, number in enumerate(watching):
+            clause = self.clauses[number]
+            # The watched literals are the first two. Move the false one to position 1.
+            if clause[0] == false:
+                clause[0], clause[1] = clause[1], clause[0]
+            if self._has_value(clause[0], 1):
+                kept.append(number)
+                continue
+            other = next((i for i in range(2, len(clause)) if not self._has_value(clause[i], 0)), None)
+            if other is not None:
+                clause[1], clause[other] = clause[other], clause[1]
+                self._watches[clause[1]].append(number)
+                continue
+            kept.append(number)
+            # There is no other literal to watch, so the first is either implied or false too.
+            if self._has_value(clause[0], 0):
+                self._watches[false] = kept + watching[at + 1 :]
+                return number
+            self._assign(clause[0], number)
+        self._watches[false] = kept
+        return None
+
+    def _learn(self, conflict: int) -> None:
+        """Learn the clause of the first unique implication point, and jump back to the level where it implies a literal."""
+        level, pending = len(self._level_starts), 0
+        seen: set[int] = set()
+        learned: list[int] = []
+        used: list[int] = []
+        # Resolve backwards along the trail until one literal of the current level is left; `pending` counts them.
+        at, clause = len(self._trail), conflict
+        while True:
+            used.append(clause)
+            for literal in self.clauses[clause]:
+                variable = literal >> 1
+                if variable in seen:
+                    continue
+                seen.add(variable)
+                if self._level[variable] == level:
+                    pending += 1
+                    self._bump_activity(variable)
+                elif self._level[variable]:
+                    learned.append(literal)
+                    self._bump_activity(variable)
+                else:
+                    used.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
+            while True:
+                at -= 1
+                if self._trail[at] >> 1 in seen and self._level[self._trail[at] >> 1] == level:
+                    break
+            pending -= 1
+            if not pending:
+                break
+            clause = self._reason[self._trail[at] >> 1]
+        self._weight *= ACTIVITY_GROWTH
+        point = negated(self._trail[at])
+        back = max((self._level[literal >> 1] for literal in learned), default=0)
+        self._backtrack(back)
+        self._add([point, *sorted(learned)], tuple(used))
+
+    def _bump_activity(self, variable: int) -> None:
+        self._activity[variable] += self._weight
+        if self._activity[variable] > MAX_ACTIVITY:
+            self._activity = [activity / MAX_ACTIVITY for activity in self._activity]
+            self._weight /= MAX_ACTIVITY
+            self._open = []
+            for other, value in enumerate(self.value):
+                if value < 0:
+                    heappush(self._open, (-self._activity[other], other))
+
+    def _backtrack(self, level: int) -> None:
+        if len(self._level_starts) <= level:
+            return
+        trail, edges = self._level_starts[level]
+        for literal in self._trail[trail:]:
+            variable = literal >> 1
+            self._saved[variable] = self.value[variable]
+            self.value[variable] = -1
+            heappush(self._open, (-self._activity[variable], variable))
+        del self._trail[trail:], self._level_starts[level:]
+        self.graph.truncate_edges(edges)
+        self._next = trail
+
+    def _collect_unsat_core(self, clause: int) -> None:
+        """Set `failed` to the given clauses and cycles from which a conflict at level 0 was derived."""
+        seen: set[int] = set()
+        # An item is a clause number, or ~variable for the reason of an assignment.
+        waiting, leaves = [clause], []
+        for literal in self.clauses[clause]:
+            waiting.append(~(literal >> 1))
+        while waiting:
+            item = waiting.pop()
+            if item in seen:
+                continue
+            seen.add(item)
+            if item < 0:
+                reason = self._reason[~item]
+                waiting.append(reason)
+                waiting += [~(literal >> 1) for literal in self.clauses[reason] if literal >> 1 != ~item]
+            elif self.derived_from[item]:
+                waiting += self.derived_from[item]
+            else:
+                leaves.append(item)
+        self.failed = sorted(leaves)

@@ -1,0 +1,77 @@
+"""Explains a violated guarantee: each edge of the cycle of versions, with the operations that show it.
+
+"Reads are not monotonic" explains nothing. The reader needs to see which process read what after what.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from splitbrain.checkers.linearizable.operations import CAS, show, thaw
+from splitbrain.checkers.models import load_model_table
+from splitbrain.checkers.sequential.programs import Node, Program
+from splitbrain.checkers.sessions.guarantee import Violation
+from splitbrain.checkers.sessions.versions import FIRST, FOLLOWS, OWN, READS, REALTIME, SESSION, Edge
+from splitbrain.harness.core.verdict import Anomaly
+
+HEADLINES = {
+    "monotonic-reads": "a process read an older version after a newer one",
+    "monotonic-writes": "a process saw the writes of another one in a different order than they were made",
+    "read-your-writes": "a process read an older version than the one that it had written",
+    "writes-follow-reads": "a write is older than what its process had read before",
+}
+
+
+def build_anomaly(program: Program, broken: Violation) -> Anomaly:
+    """Build the anomaly for a violated guarantee."""
+    steps = "; ".join(_describe_edge(program, edge) for edge in broken.circle)
+    message = f"{HEADLINES[broken.guarantee]}: {steps}. So no order of the versions explains this"
+    if broken.guarantee in ("monotonic-reads", "monotonic-writes") and any(edge.rule == SESSION for edge in broken.circle):
+        message += (
+            " (unless the writes took effect in another order than their process made them, or the reader went back: both look alike)"
+        )
+    nodes = [program.nodes[place] for edge in broken.circle for place in edge.ops]
+    ops = sorted({index for node in nodes for index in (node.op.index, node.op.done) if index >= 0})
+    names = sorted(model for model, implied in load_model_table().implies.items() if broken.guarantee in implied)
+    quoted = [
+        {
+            "rule": edge.rule,
+            "older": _quote_version(program, edge, older=True),
+            "newer": _quote_version(program, edge, older=False),
+            "ops": [program.nodes[place].op.index for place in edge.ops],
+        }
+        for edge in broken.circle
+    ]
+    witness: dict[str, Any] = {"circle": quoted, "process": broken.process}
+    key = None if broken.key is None else thaw(broken.key)
+    return Anomaly(broken.guarantee, message + ".", ops, key=key, rules_out=names, witness=witness)
+
+
+def _quote_version(program: Program, edge: Edge, *, older: bool) -> Any:
+    """Return one end of an edge as it appears in the witness: its value or, if revisions order the versions, its revision."""
+    version = edge.older if older else edge.newer
+    if isinstance(version, tuple):
+        return {"revision": version[1]}
+    return {"value": thaw(program.initial if version < 0 else program.nodes[version].op.written)}
+
+
+def _describe_edge(program: Program, edge: Edge) -> str:
+    nodes = [program.nodes[place] for place in edge.ops]
+    first, last = nodes[0], nodes[-1]
+    if edge.rule == FIRST:
+        return f"{show(program.initial)} was there before {_describe_node(last)}"
+    if edge.rule == SESSION:
+        return f"{_describe_node(first)} and later {_describe_node(last)}"
+    if edge.rule == READS:
+        return f"{_describe_node(first)} and later {_describe_node(last)}"
+    if edge.rule == OWN:
+        return f"{_describe_node(first)} and later {_describe_node(last)}"
+    if edge.rule == FOLLOWS:
+        return _describe_node(first) if first is last else f"{_describe_node(first)} and later {_describe_node(last)}"
+    if edge.rule == REALTIME:
+        return f"{_describe_node(first)} was acknowledged before {_describe_node(last)} was invoked"
+    return f"the target gives {_describe_node(first)} an older revision than {_describe_node(last)}"
+
+
+def _describe_node(node: Node) -> str:
+    return node.text() if node.op.f != CAS or not node.op.crashed else f"{node.text()} (its value was read)"

@@ -1,0 +1,98 @@
+"""Classifies the results of the sweep (sweep.py): which missing elements are lost, which were late, and which were never read.
+
+An element that a read misses is lost if no later read has it, and stale if one does. It is also lost if a node still lacks it in the run's
+final reads, whatever other nodes return. A read that may have taken effect later counts as later, so a loss is never claimed in doubt.
+
+The rules, for a known element:
+
+    lost-write  a final read misses it; or some read misses it, and every read that has it had completed before that one was invoked
+    stale-read  some read misses it, and it is not lost
+    never-read  it was acknowledged, may not have been removed, is in no read, and no read was invoked after it was acknowledged
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable
+from itertools import chain
+from typing import NamedTuple
+
+from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Read
+from splitbrain.checkers.set_full.sessions import SessionViolation, find_session_violations
+from splitbrain.checkers.set_full.sweep import Sweep
+from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES
+
+LOST, PHANTOM, RESURRECTED, DUPLICATE, STALE, NEVER_READ = (
+    "lost-write", "phantom-element", "resurrected", "duplicate-element", "stale-read", "never-read",
+)  # fmt: skip
+SEVERITY = (LOST, PHANTOM, RESURRECTED, DUPLICATE, STALE, NEVER_READ)
+
+
+class Finding(NamedTuple):
+    """What is wrong with one element.
+
+    known  the position from which it had to be present; 0 if that does not matter
+    reads  the reads that show the problem, in order of invocation; of many that miss the element, the first and the last
+    times  how many reads show it
+    lasts  whether the problem persists: for a removed element, that it is in a final read or the last read; False for a stale read
+    first  for a loss that a final read shows, the first read that misses it
+    own    for a stale read, the session guarantees that it violates
+    kind   for a loss that final reads show: on-no-node, or on-some-nodes if another node's final read has it
+    """
+
+    type: str
+    element: Hashable
+    known: int
+    reads: tuple[Read, ...]
+    times: int = 1
+    lasts: bool = True
+    first: Read | None = None
+    own: tuple[SessionViolation, ...] = ()
+    kind: str | None = None
+
+
+def classify_elements(calls: SetOperations, sweep: Sweep, final: Collection[Read]) -> list[Finding]:
+    """Return all findings, with missing elements in the order in which they became known. `final` has each node's final read."""
+    last = max((read.call for read in calls.reads), default=-1)
+    at_end = {read.call for read in final} or {last}
+    found = [*_classify_missing(sweep, final)]
+    found += [Finding(PHANTOM, element, 0, (read,)) for element, read in sweep.phantoms.items()]
+    found += [Finding(RESURRECTED, element, 0, (read,), lasts=read.call in at_end) for element, read in sweep.resurrected.items()]
+    found += [Finding(DUPLICATE, element, 0, (read,)) for element, read in sweep.duplicates.items()]
+    found += [
+        Finding(NEVER_READ, element, known, (), 0)
+        for element, known in sweep.known.items()
+        if known > last and element not in sweep.seen and element not in calls.removes
+    ]
+    return found
+
+
+def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
+    last_seen = sweep.find_last_seen(frozenset(sweep.missing))
+    missing_at_end = _find_missing_at_end(sweep, final)
+    on_some_node = (
+        frozenset(missing_at_end).intersection(chain.from_iterable(read.elements for read in final)) if missing_at_end else missing_at_end
+    )
+    named = all(read.node for read in final)
+    found = []
+    for element, miss in sweep.missing.items():
+        known = sweep.known[element]
+        if element in missing_at_end:
+            kind = None if not named else ON_SOME_NODES if element in on_some_node else ON_NO_NODE
+            found.append(Finding(LOST, element, known, tuple(missing_at_end[element]), miss.times, first=miss.first, kind=kind))
+            continue
+        lost = last_seen.get(element, -1) < miss.last.call
+        reads = (miss.last,) if lost or miss.times == 1 else (miss.first, miss.last)
+        found.append(Finding(LOST if lost else STALE, element, known, reads, miss.times, lasts=lost))
+    stale = [one.element for one in found if one.type == STALE]
+    own = find_session_violations(sweep.calls, stale) if stale else {}
+    return [one._replace(own=tuple(own[one.element])) if one.type == STALE and one.element in own else one for one in found]
+
+
+def _find_missing_at_end(sweep: Sweep, final: Collection[Read]) -> dict[Hashable, list[Read]]:
+    """Map each element to the final reads that must have it and do not."""
+    found: dict[Hashable, list[Read]] = {}
+    for read in sorted(final, key=lambda read: read.call):
+        for element in frozenset(sweep.missing).difference(read.elements):
+            if sweep.known[element] < read.call and sweep.first_remove.get(element, INFINITY) > read.ret:
+                found.setdefault(element, []).append(read)
+    return found

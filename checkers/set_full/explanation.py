@@ -1,0 +1,138 @@
+"""Turns a finding into an anomaly: the message, the operations that it names, and the witness.
+
+Users check a verdict by hand, so each message names by number the add, the operation from which the element was known, and the reads.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable
+from typing import Any
+
+from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read, show, decode_element
+from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, PHANTOM, RESURRECTED, Finding
+from splitbrain.checkers.set_full.order import Contradiction
+from splitbrain.checkers.set_full.sessions import READ_YOUR_WRITES, SessionViolation
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.final_state import ON_NO_NODE
+from splitbrain.harness.core.verdict import Anomaly
+
+NONLINEARIZABLE = "nonlinearizable"
+RULED_OUT = ["linearizable", "strict-serializable"]
+MAX_READS_IN_MESSAGE = 8  # reads named in one message
+
+
+def build_anomaly(history: History, key: Hashable, calls: SetOperations, finding: Finding, final: Collection[Read]) -> Anomaly:
+    """Build the anomaly for a finding."""
+    element = finding.element
+    reads = finding.reads[:MAX_READS_IN_MESSAGE]
+    at_end = {read.call for read in final}
+    is_final = bool(reads) and all(read.call in at_end for read in reads)
+    message = _format_message(history, calls, finding, reads, is_final)
+    adds = calls.adds.get(element, [])
+    ops = {index for read in reads for index in (read.call, read.ret)} | {change.call for change in adds[:MAX_READS_IN_MESSAGE]}
+    ops |= {finding.known} if finding.known else set()
+    ops |= {int(remove.ret) for remove in calls.removes.get(element, []) if finding.type == RESURRECTED and remove.ret < INFINITY}
+    ops |= {calls.failed[element]} if finding.type == PHANTOM and element in calls.failed else set()
+    witness: dict[str, Any] = {"element": decode_element(element), "reads": [read.call for read in reads], "known": finding.known or None}
+    if finding.type == LOST:
+        witness["final"] = is_final
+        witness["nodes"] = sorted({read.node for read in finding.reads if read.node})
+    if finding.own:
+        witness["own"] = [{"guarantee": one.guarantee, "read": one.read.call, "before": one.before} for one in finding.own]
+        ops |= {index for one in finding.own for index in (one.before, one.read.call, one.read.ret)}
+    rules_out = [] if finding.type == NEVER_READ else list_violated_models(finding)
+    shown_key = None if key is None else decode_element(key)
+    return Anomaly(finding.type, message, sorted(ops), finding.kind, shown_key, rules_out, witness)
+
+
+def list_violated_models(finding: Finding) -> list[str]:
+    """Return the models that a finding violates: those with real time, and any session guarantees."""
+    return [*(one.guarantee for one in finding.own), *RULED_OUT]
+
+
+def build_pair_anomaly(key: Hashable, calls: SetOperations, found: Contradiction) -> Anomaly:
+    """Build the anomaly for reads that no order of the adds explains."""
+    first, second = (show(element) for element in found.elements)
+    read = found.reads[0]
+    ops = {index for each in found.reads for index in (each.call, each.ret)} | {calls.adds[element][0].call for element in found.elements}
+    if found.rule == "fork":
+        other = found.reads[1]
+        message = (
+            f"{_name_read(read)} has {first} and not {second}, {_name_read(other)} has {second} and not {first}: "
+            "whichever was added first, one of them misses it"
+        )
+    else:
+        call = calls.adds[found.elements[1]][0].call
+        ops.add(found.known)
+        message = (
+            f"{_name_read(read)} has {second}, whose add began at #{call}, and misses {first}, which was known from #{found.known}: "
+            f"it took place after {second} was added, so after {first}"
+        )
+    witness = {
+        "rule": found.rule,
+        "elements": [decode_element(element) for element in found.elements],
+        "reads": [each.call for each in found.reads],
+        "known": found.known or None,
+    }
+    shown_key = None if key is None else decode_element(key)
+    return Anomaly(NONLINEARIZABLE, message[0].upper() + message[1:], sorted(ops), "contradictory-reads", shown_key, list(RULED_OUT), witness)
+
+
+def _format_message(history: History, calls: SetOperations, finding: Finding, reads: tuple[Read, ...], is_final: bool) -> str:
+    name, element = show(finding.element), finding.element
+    adds = calls.adds.get(element, [])
+    if finding.type == PHANTOM:
+        return f"{name} is in {_name_read(reads[0])}, but {_describe_phantom(calls, element, adds)}"
+    if finding.type == DUPLICATE:
+        times = sum(element == other for other in reads[0].elements)
+        return f"{name} is {times} times in {_name_read(reads[0])}; a set has each element once"
+    if finding.type == RESURRECTED:
+        remove = max(remove for remove in calls.removes[element] if remove.ret < reads[0].call)
+        removed = f"{name} was removed (#{remove.call}, done at #{remove.ret}) after its adds were over"
+        return f"{removed}, and is in {_name_read(reads[0])}, which began later"
+    known = _describe_known(history, adds, finding, name)
+    if finding.type == NEVER_READ:
+        return f"{known}, and no read began after that"
+    missing_reads = ", ".join(_name_read(read) for read in reads)
+    if finding.type != LOST:
+        misses = f"{finding.times} reads that began later miss it" if finding.times > 1 else "a read that began later misses it"
+        late = f"{measure_staleness(history, finding) / 1e9:.3f} s after it was known"
+        return f"{known}, but {misses} ({missing_reads}, {late}); a later read has it" + "".join(map(_describe_session_violation, finding.own))
+    if is_final:
+        named = [f"#{read.call}{read.place}" for read in reads]
+        listed = " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)
+        final_reads = f"the final read {listed} misses it" if len(reads) == 1 else f"the final reads {listed} miss it"
+        since = f"; read #{first.call}{first.place} was the first to miss it" if (first := finding.first) and first not in reads else ""
+        nowhere = "; no final read has it" if finding.kind == ON_NO_NODE and len(reads) > 1 else ""
+        return f"{known}, but {final_reads}{nowhere}{since}"
+    return f"{known}, but {missing_reads}, which began later, misses it, and so does every read that could have come after"
+
+
+def _describe_session_violation(one: SessionViolation) -> str:
+    what = "added" if one.guarantee == READ_YOUR_WRITES else "read"
+    return f"; process {one.read.process} itself had {what} it (#{one.before}) before {_name_read(one.read)}, which misses it"
+
+
+def _describe_known(history: History, adds: list[Change], finding: Finding, name: str) -> str:
+    op = history.ops[finding.known]
+    if op.f == "add":
+        call = next(change.call for change in adds if change.ret == finding.known)
+        return f"{name} was added (#{call}, acknowledged at #{finding.known}{f' to a client of {op.node}' if op.node else ''})"
+    return f"{name} (its add #{adds[0].call} has no known outcome before) was in the read that ended at #{finding.known}"
+
+
+def _describe_phantom(calls: SetOperations, element: Hashable, adds: list[Change]) -> str:
+    if adds:
+        return f"its first add began later (#{adds[0].call})"
+    if element in calls.failed:
+        return f"its add failed (#{calls.failed[element]}), so it certainly had no effect"
+    return "it was never added"
+
+
+def _name_read(read: Read) -> str:
+    return f"read #{read.call}{read.place}"
+
+
+def measure_staleness(history: History, finding: Finding) -> int:
+    """Return the nanoseconds from when the element became known to the invocation of the last read that misses it."""
+    return max(0, history.ops[finding.reads[-1].call].time - history.ops[finding.known].time)

@@ -1,0 +1,58 @@
+"""Counts where a set's acknowledged elements are at the end: on no node, on only some nodes, or on all of them but late.
+
+There is a finding for each element, but users want to know how many are gone and which node lacks which. The last final read of each node
+decides. A history file has no final phase, so there an element is gone if no later read has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Sequence
+
+from splitbrain.checkers.set_full.operations import INFINITY, Read
+from splitbrain.checkers.set_full.classify import LOST, STALE, Finding
+from splitbrain.checkers.set_full.explanation import measure_staleness
+from splitbrain.checkers.set_full.sweep import Sweep
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps
+from splitbrain.harness.core.verdict import AtEnd
+
+
+def count_at_end(
+    at_end: AtEnd, history: History, sweep: Sweep, final: Collection[Read], found: Sequence[Finding], nodes: Sequence[str]
+) -> list[Gap]:
+    """Add one set's counts to `at_end`, and return when the elements that are on no node disappeared.
+
+    Only elements that must be present count: those acknowledged before the reads began, with no remove that may have happened. `nodes` are
+    all the nodes that should have been read.
+    """
+    calls = sweep.calls
+    if not calls.reads:
+        return []
+    acked = {element for element, adds in calls.adds.items() if adds[0].ret < INFINITY or any(add.ret < INFINITY for add in adds)}
+    acked.difference_update(calls.removes)
+    lost = {one.element for one in found if one.type == LOST and one.element not in calls.removes}
+    before = min(read.call for read in final) if final else max(read.call for read in calls.reads)
+    required = {element for element in acked if sweep.known[element] < before}
+    if final:
+        gone = at_end.add(required, {read.node or "": read.elements for read in final}, nodes)
+    else:
+        gone = frozenset(lost & required)
+        at_end.acknowledged += len(required)
+        at_end.on_no_node += len(gone)
+        at_end.unread = sorted({*at_end.unread, *nodes})
+    at_end.acknowledged += calls.prefiltered
+    at_end.unacknowledged += len(lost - acked)
+    stale = [one for one in found if one.type == STALE]
+    at_end.reads += len(calls.reads)
+    if stale:
+        at_end.late += len(stale)
+        at_end.late_reads += sweep.count_reads_missing({one.element for one in stale})
+        if any(history.ops[one.known].time for one in stale):
+            at_end.late_s = max(at_end.late_s or 0, *(round(measure_staleness(history, one) / 1e9, 6) for one in stale))
+    return find_gaps(_find_first_adds(sweep, gone), (ReadResult(read.call, read.ret, read.elements) for read in calls.reads)) if gone else []
+
+
+def _find_first_adds(sweep: Sweep, elements: Collection[Hashable]) -> dict[Hashable, tuple[int, int]]:
+    """Map each element to the positions of the invocation and the completion of its first acknowledged add."""
+    adds = ((element, min(sweep.calls.adds[element], key=lambda add: add.ret)) for element in elements)
+    return {element: (add.call, int(add.ret)) for element, add in adds}

@@ -1,0 +1,156 @@
+"""The operations on a set: what may have been added and removed when, and what each read returned.
+
+The rules need only a few history positions per element, and collecting those once keeps them short. A failed operation certainly had no
+effect. One with an unknown outcome may take effect at any later moment.
+
+An element is any JSON value. Integers and strings are represented by themselves, and all others by their JSON text as bytes, so that 1,
+true and 1.0 differ.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Collection, Hashable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import has_tuple_results, has_named_key, is_pair, check_all_have_keys
+from splitbrain.harness.core.op import FAIL, OK
+
+INFINITY = float("inf")
+PLAIN_TYPES = frozenset({int, str})
+
+
+class Change(NamedTuple):
+    """An add or a remove that may have happened; `ret` is infinite if its outcome is unknown."""
+
+    call: int
+    ret: float
+    process: int | str | None = None
+
+
+class Read(NamedTuple):
+    """A read that succeeded."""
+
+    call: int
+    ret: int
+    node: str | None
+    elements: Sequence[Any]
+    process: int | str | None = None
+
+    @property
+    def place(self) -> str:
+        """The text " on NODE" for a message, or "" if the node is unknown."""
+        return f" on {self.node}" if self.node else ""
+
+
+class SetOperations:
+    """The operations on one set.
+
+    adds, removes  element -> its adds or removes that did not fail, in order of invocation
+    failed         element -> the invocation of a failed add of it
+    reads          the successful reads, in order of completion
+    outcomes       outcome -> the number of adds
+    prefiltered    the number of further elements, which are certainly fine and were left out of `adds` and `reads` (prefilter.py)
+    """
+
+    def __init__(self) -> None:
+        self.adds: dict[Hashable, list[Change]] = {}
+        self.removes: dict[Hashable, list[Change]] = {}
+        self.failed: dict[Hashable, int] = {}
+        self.reads: list[Read] = []
+        self.outcomes = {"ok": 0, "fail": 0, "info": 0}
+        self.prefiltered = 0
+
+
+def sets_by_key(history: History) -> dict[Any, SetOperations]:
+    """Return the sets of a history by key. A history without keys has one set, with the key None.
+
+    Raises HistoryError for an operation that a set does not have, or a read that did not return a collection.
+    """
+    sets: dict[Any, SetOperations] = defaultdict(SetOperations)
+    tuples = has_tuple_results(history.ops, {"read"})
+    for call in history.calls():
+        invoke, done = call
+        value = invoke.value
+        key, value = (None, value) if type(value) in PLAIN_TYPES else _split_key(value, tuples)
+        if invoke.f in ("add", "remove"):
+            _record_change(sets[key], call, value if type(value) in PLAIN_TYPES else encode_element(value))
+        elif invoke.f == "read":
+            calls = sets[key]
+            if done is not None and done.type == OK:
+                calls.reads.append(Read(invoke.index, done.index, done.node or invoke.node, _parse_read(call, tuples), invoke.process))
+        elif call.outcome != FAIL:
+            problem = f"op {invoke.index} is {invoke.f!r}, whose effect on a set is not known"
+            raise HistoryError(problem, way_out="a set's ops are add, remove and read")
+    if not tuples:
+        check_all_have_keys(history, sets)
+    for calls in sets.values():
+        calls.reads.sort(key=lambda read: read.ret)
+    return sets
+
+
+def _record_change(calls: SetOperations, call: Call, element: Hashable) -> None:
+    invoke, done = call
+    outcome, adds = "info" if done is None else done.type, invoke.f == "add"
+    if adds:
+        calls.outcomes[outcome] += 1
+    if outcome == FAIL:
+        if adds:
+            calls.failed.setdefault(element, invoke.index)
+        return
+    table = calls.adds if adds else calls.removes
+    change = Change(invoke.index, done.index if done is not None and outcome == OK else INFINITY, invoke.process)
+    if element in table:
+        table[element].append(change)
+    else:
+        table[element] = [change]
+
+
+def _split_key(value: Any, tuples: bool) -> tuple[Any, Any]:
+    if has_named_key(value):
+        return encode_element(value["key"]), value.get("value")
+    return (encode_element(value[0]), value[1]) if tuples and is_pair(value) else (None, value)
+
+
+def _parse_read(call: Call, tuples: bool) -> Sequence[Any]:
+    assert call.completion is not None
+    _, value = _split_key(call.completion.value, tuples)
+    if value is None:
+        return ()
+    if not isinstance(value, list | tuple):
+        problem = f"op {call.completion.index}: a read of a set gave {show(encode_element(value))[:60]}"
+        raise HistoryError(problem, way_out="a read gives the list of all elements")
+    return encode_elements(value)
+
+
+def encode_elements(values: Sequence[Any]) -> Sequence[Any]:
+    """Return the hashable form of each value."""
+    return values if set(map(type, values)) <= PLAIN_TYPES else [encode_element(value) for value in values]
+
+
+def encode_element(value: Any) -> Hashable:
+    """Return the hashable form of a value."""
+    return value if type(value) is int or type(value) is str else msgspec.json.encode(value, order="deterministic")
+
+
+def decode_element(element: Hashable) -> Any:
+    """Return the JSON value of an element in its hashable form."""
+    return json.loads(element) if isinstance(element, bytes) else element
+
+
+def show(element: Hashable) -> str:
+    """Format an element for a message."""
+    return element.decode() if isinstance(element, bytes) else json.dumps(element, ensure_ascii=False)
+
+
+def find_last_reads(reads: Collection[Read]) -> list[Read]:
+    """Return for each node the read that began last. A history without nodes has one such read."""
+    latest: dict[str | None, Read] = {}
+    for read in sorted(reads, key=lambda read: read.call):
+        latest[read.node] = read
+    return list(latest.values())

@@ -1,0 +1,64 @@
+"""Prefilters a long run's set on arrays, so that the rules see only the elements about which something may be wrong.
+
+A run of ten minutes adds millions of elements, for which the rules would need minutes and gigabytes. An element is dropped as *sound* if it
+was added once, was acknowledged before any successful read began, and is in every such read exactly once. No rule has a finding about it,
+and since all reads have it, it distinguishes no two of them.
+"""
+
+from __future__ import annotations
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.outline import KINDS
+from splitbrain.harness.history.arrays.run_kernels import NULL_VALUE, NON_INTEGER
+from splitbrain.harness.history.arrays.run_lines import RunLines
+from splitbrain.harness.core.op import FAIL, INFO, OK
+
+Ints = NDArray[np.int64]
+
+
+class _Answer(msgspec.Struct):
+    value: list[int]
+
+
+def prefilter_set_run(lines: RunLines) -> SetOperations | None:
+    """Return the set's operations without its sound elements, or None unless the run only adds integers to one set and reads them."""
+    outline = lines.outline
+    try:
+        call, done = outline.calls()
+        outcome = np.where(done < 0, KINDS[INFO], outline.kind[done])
+        adds, reads = (outline.named("add") & (lines.value > NON_INTEGER))[call], (outline.named("read") & (lines.value == NULL_VALUE))[call]
+        if not (adds | reads).all():
+            return None
+        reads &= outcome == KINDS[OK]
+        read_contents = [np.array(msgspec.json.decode(lines.text(at), type=_Answer).value, np.int64) for at in done[reads].tolist()]
+    except (HistoryError, msgspec.ValidationError, OverflowError):
+        return None
+    element = lines.value[call]
+    sound = adds & (outcome == KINDS[OK]) & (done < (call[reads][0] if read_contents else 0))
+    for elements in (element[adds], *read_contents):
+        sound[sound] = _occurs_once(element[sound], elements)
+    calls = SetOperations()
+    calls.prefiltered = int(sound.sum())
+    calls.outcomes = {type_: int((adds & (outcome == KINDS[type_])).sum()) for type_ in calls.outcomes}
+    rest = (column[adds & ~sound].tolist() for column in (element, call, done, outcome, outline.process[call]))
+    for one, begun, ended, kind, process in zip(*rest, strict=True):
+        if kind == KINDS[FAIL]:
+            calls.failed.setdefault(one, begun)
+        else:
+            calls.adds.setdefault(one, []).append(Change(begun, ended if kind == KINDS[OK] else INFINITY, process))
+    for begun, ended, elements in zip(call[reads].tolist(), done[reads].tolist(), read_contents, strict=True):
+        node = outline.names[outline.node[ended]] or outline.names[outline.node[begun]] or None
+        calls.reads.append(Read(begun, ended, node, elements[~np.isin(elements, element[sound])].tolist(), int(outline.process[begun])))
+    calls.reads.sort(key=lambda read: read.ret)
+    return calls
+
+
+def _occurs_once(wanted: Ints, elements: Ints) -> NDArray[np.bool_]:
+    """Return for each wanted value whether it occurs exactly once among the elements."""
+    ordered = np.sort(elements)
+    return np.isin(wanted, ordered) & ~np.isin(wanted, ordered[1:][ordered[1:] == ordered[:-1]])

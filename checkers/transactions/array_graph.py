@@ -1,0 +1,85 @@
+"""The dependency graph of all transactions as arrays: test it for cycles together with real time, and find its components.
+
+The list and register checkers infer their edges in different ways and then ask these same questions, which graph_kernels.py answers. Edges
+that real time implies may be left out. Vertices numbered after the transactions are helpers.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from splitbrain.harness.history.arrays.txn_columns import NEVER
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    Ints = NDArray[np.int64]
+    Int32s = NDArray[np.int32]
+    Flags = NDArray[np.bool_]
+
+
+class Graph(NamedTuple):
+    """The edges that real time does not imply, as parallel arrays. `vertices` counts the transactions and the helpers after them."""
+
+    vertices: int
+    source: Int32s
+    target: Int32s
+    kind: NDArray[np.int8]
+
+
+class Components(NamedTuple):
+    """Arrays with one entry per transaction.
+
+    component  its strongly connected component in the whole graph
+    rank       its component in the graph without rw edges
+    cyclic     whether its component contains other transactions
+    """
+
+    component: Int32s
+    rank: Int32s
+    cyclic: Flags
+
+
+def is_acyclic(graph: Graph, call: Ints, ret: Ints) -> bool:
+    """Return whether dependencies and real time together have no cycle."""
+    from splitbrain.checkers.transactions.graph_kernels import is_acyclic_kernel
+
+    return bool(is_acyclic_kernel(graph.vertices, *_build_adjacency(graph.vertices, graph.source, graph.target), call, ret))
+
+
+def find_components(graph: Graph, lines: int, call: Ints, ret: Ints, committed: Flags) -> Components:
+    """Return the components of dependencies and real time, with and without rw edges. `lines` is the number of ops."""
+    import numpy as np
+
+    from splitbrain.checkers.transactions.graph_kernels import fill_realtime_chain
+
+    txns = len(call)
+    source, target = np.empty(3 * txns + 3, np.int32), np.empty(3 * txns + 3, np.int32)
+    edges, helpers = fill_realtime_chain(lines, call, ret, committed, NEVER, graph.vertices, source, target)
+    found = []
+    for keep in (slice(None), graph.kind != 2):  # all edges, then all but rw
+        sources, targets = np.concatenate((graph.source[keep], source[:edges])), np.concatenate((graph.target[keep], target[:edges]))
+        found.append(label_components(graph.vertices + helpers, sources, targets)[:txns])
+    return Components(found[0], found[1], np.bincount(found[0])[found[0]] > 1)
+
+
+def label_components(count: int, source: Any, target: Any) -> Int32s:
+    """Return the strongly connected component of each vertex."""
+    import numpy as np
+
+    from splitbrain.checkers.transactions.graph_kernels import fill_components
+
+    component = np.empty(count, np.int32)
+    fill_components(count, *_build_adjacency(count, source, target), component)
+    return component
+
+
+def _build_adjacency(count: int, source: Int32s, target: Int32s) -> tuple[Ints, Int32s]:
+    import numpy as np
+
+    from splitbrain.checkers.transactions.graph_kernels import fill_adjacency
+
+    offset, following = np.zeros(count + 1, np.int64), np.empty(len(source), np.int32)
+    fill_adjacency(count, source, target, offset, following)
+    return offset, following

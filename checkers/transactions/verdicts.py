@@ -1,0 +1,111 @@
+"""Turn anomalies into a verdict: which models are ruled out, which certainly hold, and whether the promised one does.
+
+The list and register checkers find anomalies in different ways, but what an anomaly means for a model is the same, and is listed in
+checkers/data/models.tsv. A model that no anomaly rules out holds only if the caller says that its rules decide that model.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from typing import Any, Protocol, TypeVar
+
+from splitbrain.checkers.models import implied, prohibited, ruled_out, strongest, weakest
+from splitbrain.checkers.transactions.cycles import CYCLE_TYPES, Cycle
+from splitbrain.checkers.transactions.txns import Txn
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+
+MAX_SHOWN = 8
+STRICT_SERIALIZABLE = "strict-serializable"
+SEVERITY = {
+    type_: place
+    for place, type_ in enumerate((
+        "duplicate-elements", "incompatible-order", "cyclic-versions", "garbage-read", "dirty-update", "G1a", "G1b", "future-read",
+        "internal", "lost-update", "fractured-read", *CYCLE_TYPES,
+    ))
+}  # fmt: skip
+# The models that cycles and phenomena decide when the version order is known.
+DECIDED_MODELS = frozenset({
+    "read-uncommitted", "read-committed", "consistent-view", "repeatable-read", "snapshot-isolation", "serializable", "strict-serializable",
+    "read-atomic", "strong-read-uncommitted", "strong-read-committed", "strong-session-read-uncommitted", "strong-session-read-committed",
+    "strong-session-serializable", "strong-session-snapshot-isolation", "strong-snapshot-isolation",
+})  # fmt: skip
+
+# Those that no rw edge can violate, so they are decided even if some rw edges are unknown.
+DECIDED_WITHOUT_RW = frozenset({
+    "read-uncommitted", "read-committed", "strong-session-read-uncommitted", "strong-session-read-committed", "strong-read-uncommitted",
+    "strong-read-committed", "read-atomic",
+})  # fmt: skip
+
+
+def build_verdict(
+    counts: Counter[str], anomalies: Iterable[Anomaly], expected: str, facts: dict[str, Any], decided: frozenset[str], undecided: str = ""
+) -> Verdict:
+    """Return the verdict for the promised model, `expected`.
+
+    `decided` are the models that hold, with all that they imply, unless an anomaly rules them out. `undecided` is the reason to report if
+    the promised model is not among them. If any model is violated, the verdict's facts gain "also_not": the violated models other than the
+    weakest ones, which are listed in `not`.
+    """
+    anomalies = list(anomalies)
+    banned = prohibited(expected)
+    broken = {type_ for type_ in counts if type_ in banned} | {anomaly.type for anomaly in anomalies if expected in anomaly.rules_out}
+    violated = ruled_out(counts).union(*(anomaly.rules_out for anomaly in anomalies))
+    order = {type_: (type_ not in broken, SEVERITY.get(type_, len(SEVERITY)), type_) for type_ in counts}
+    tolerated = sorted(frozenset(counts) - broken, key=order.__getitem__)
+    holding = decided - violated
+    valid: Any = False if broken else True if expected in implied(holding) else "unknown"
+    reason = ""
+    if valid == "unknown":
+        reason = undecided or f"the anomalies do not violate {expected}, but these rules cannot show that it holds either"
+        if not banned:
+            reason = f"no anomaly violates {expected}, but no model that implies it was shown to hold either"
+    elif counts and valid:
+        reason = f"{expected} allows what was found: {', '.join(tolerated)}"
+    lowest = weakest(violated)
+    return Verdict(
+        valid,
+        reason=reason,
+        anomalies=sorted(anomalies, key=lambda anomaly: order[anomaly.type]),
+        counts={type_: counts[type_] for type_ in sorted(counts, key=order.__getitem__)},
+        not_models=lowest,
+        holds=strongest(holding),
+        facts={**facts, "also_not": sorted(violated - set(lowest))} if violated else facts,
+        broken=sorted(broken & counts.keys(), key=order.__getitem__),
+    )
+
+
+class FindingLike(Protocol):
+    """An anomaly without a cycle: its type and the transactions that show it."""
+
+    @property
+    def type(self) -> str:
+        """The name of the anomaly."""
+        ...
+
+    @property
+    def txns(self) -> tuple[Txn, ...]:
+        """The transactions, in the order in which the message names them."""
+        ...
+
+
+F = TypeVar("F", bound=FindingLike)
+
+
+def select_findings(findings: Sequence[F], limit: int) -> list[F]:
+    """Return at most `limit` findings of each type, preferring those with the fewest transactions, then the earliest."""
+    by_type: dict[str, list[F]] = {}
+    for finding in findings:
+        by_type.setdefault(finding.type, []).append(finding)
+    chosen: list[F] = []
+    for group in by_type.values():
+        chosen += sorted(group, key=lambda finding: (len(finding.txns), [txn.call for txn in finding.txns]))[:limit]
+    return chosen
+
+
+def select_cycles(found: Sequence[Cycle]) -> list[Cycle]:
+    """Return the cycles to report: the MAX_SHOWN shortest of each type."""
+    by_type: dict[str, list[Cycle]] = {}
+    for cycle in found:
+        by_type.setdefault(cycle.type, []).append(cycle)
+    return [cycle for group in by_type.values() for cycle in sorted(group, key=lambda cycle: (len(cycle.steps), cycle.steps))[:MAX_SHOWN]]

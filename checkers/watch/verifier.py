@@ -1,0 +1,136 @@
+"""Verify a watch witness from the quoted stream and the writes alone.
+
+This second, simple implementation uses only the parser (streams.py), and not model.py or rules.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+
+from splitbrain.checkers.transactions.txns import to_hashable
+from splitbrain.checkers.watch.streams import ABSENT, NULL, Event, ProgressMark, Stream, Write, read_writes_and_streams
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.verdict import Anomaly
+
+
+def verify_witness(history: History, anomaly: Anomaly) -> bool:
+    """Return whether the quoted watch or writes violate the rule that the anomaly's type names, in a pass over all ops."""
+    writes, streams = read_writes_and_streams(history)
+    witness = anomaly.witness
+    if "writes" in witness:
+        first, second = (next(write for write in writes if write.call == call) for call in witness["writes"])
+        if first.revision is None or second.revision is None:
+            return False
+        same = first.call != second.call and first.revision == second.revision
+        return same if anomaly.type == "shared-revision" else first.ret < second.call and second.revision < first.revision
+    stream = next(stream for stream in streams if stream.call == witness["stream"])
+    name = (witness["revision"], to_hashable(witness["key"]))
+    if witness.get("missing"):
+        return _is_missing(anomaly, stream, name, writes, streams)
+    places = [i for i, item in enumerate(stream.items) if isinstance(item, Event) and (item.revision, item.key) == name]
+    places = [i for i in places if stream.items[i].at == witness["delivery"]]
+    if anomaly.type in ("watch-prev", "watch-create"):
+        values = _previous_values(anomaly, name, writes, streams)
+        return any(_contradicts_previous(anomaly.type, stream.items[i], before) for i in places for before in values)
+    return any(_violates_rule(anomaly.type, stream, i, writes, streams) for i in places)
+
+
+def _is_missing(anomaly: Anomaly, stream: Stream, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> bool:
+    """Return whether the event is known to exist, and the stream passed its revision without delivering it."""
+    revision, key = name
+    by = anomaly.witness["known_by"]
+    known = (
+        any(write.call == by and write.revision == revision and key in write.changes for write in writes)
+        or any(other.call == by and any((event.revision, event.key) == name for event in other.events) for other in streams)
+        or _is_sole_explanation(by, revision, key, writes, streams)
+    )
+    revisions = [event.revision for event in stream.events]
+    marks = [item.revision for item in stream.items if isinstance(item, ProgressMark)]
+    if not known or any((event.revision, event.key) == name for event in stream.events) or revision <= stream.start:
+        return False
+    return {
+        "watch-bookmark": bool(marks) and revision <= max(marks),
+        "watch-split": revision in revisions,
+        "watch-resume": bool(revisions) and revision < min(revisions),
+        "watch-gap": bool(revisions) and min(revisions) < revision < max(revisions),
+    }[anomaly.type]
+
+
+def _is_sole_explanation(by: int, revision: int, key: Hashable, writes: list[Write], streams: list[Stream]) -> bool:
+    """Return whether the write invoked at `by`, whose revision is unknown, alone explains another key's event at this revision."""
+    unplaced = [write for write in writes if write.revision is None]
+    matching = [write for write in unplaced if write.call == by and key in write.changes]
+    if not matching:
+        return False
+    shown = [(e.key, (e.kind, e.value), s.ret) for s in streams for e in s.events if e.revision == revision and e.key != key]
+    return any(
+        [w.call for w in unplaced if w.changes.get(other) == change and w.call < ret] == [write.call]
+        for write in matching
+        for other, change, ret in shown
+        if not any(w.revision == revision and other in w.changes for w in writes)
+    )
+
+
+def _violates_rule(type_: str, stream: Stream, at: int, writes: list[Write], streams: list[Stream]) -> bool:
+    event = stream.items[at]
+    assert isinstance(event, Event), "found by its key"
+    earlier = [item for item in stream.items[:at] if isinstance(item, Event)]
+    marks = [item.revision for item in stream.items[:at] if isinstance(item, ProgressMark)]
+    if type_ == "watch-phantom-event":
+        return _is_phantom(event, stream, writes, streams)
+    if type_ == "watch-wrong-event":
+        others = [write.changes[event.key] for write in writes if write.revision == event.revision and event.key in write.changes]
+        others += [(e.kind, e.value) for s in streams for e in s.events if (e.revision, e.key) == (event.revision, event.key)]
+        return any(other != (event.kind, event.value) for other in others) or any(
+            _is_sole_explanation(w.call, event.revision, event.key, writes, streams)
+            for w in writes
+            if w.revision is None and w.changes.get(event.key) not in (None, (event.kind, event.value))
+        )
+    return {
+        "watch-filter": not stream.matches_filter(event.key, event.kind),
+        "watch-resume": event.revision <= stream.start,
+        "watch-bookmark": any(event.revision <= mark for mark in marks),
+        "watch-duplicate": any((e.revision, e.key) == (event.revision, event.key) for e in earlier),
+        "watch-unordered": any(e.revision > event.revision for e in earlier),
+        "watch-split": any(e.revision == event.revision and e.at != event.at for e in earlier),
+    }[type_]
+
+
+def _previous_values(anomaly: Anomaly, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> list[Hashable]:
+    """Return the values that the quoted op gave the key earlier; none if it gave none, or an acknowledged write changed it since."""
+    previous_revision, by, (revision, key) = anomaly.witness["made"], anomaly.witness["known_by"], name
+    if any(w.revision is not None and previous_revision < w.revision < revision and key in w.changes for w in writes):
+        return []
+    values: list[Hashable] = [ABSENT] if by is None else []
+    values += [w.changes[key][1] for w in writes if w.call == by and w.revision == previous_revision and key in w.changes]
+    values += [
+        w.changes[key][1] for w in writes if w.call == by and key in w.changes and _is_sole_explanation(by, previous_revision, key, writes, streams)
+    ]
+    values += [e.value for s in streams if s.call == by for e in s.events if (e.revision, e.key) == (previous_revision, key)]
+    return values if previous_revision < revision else []
+
+
+def _contradicts_previous(type_: str, event: Event | ProgressMark, before: Hashable) -> bool:
+    assert isinstance(event, Event), "found by its key"
+    if type_ == "watch-prev":
+        return event.prev is not None and event.prev != (NULL if before == ABSENT else before)
+    return event.create is not None and event.create != (event.kind == "put" and before == ABSENT)
+
+
+def _is_phantom(event: Event, stream: Stream, writes: list[Write], streams: list[Stream]) -> bool:
+    """Return whether no write can explain the event.
+
+    Either the write with its revision began after the stream ended, or the streams show this change at more revisions than there are
+    candidate writes with unknown revision.
+    """
+    change = (event.kind, event.value)
+    holders = [write for write in writes if write.revision is not None and event.key in write.changes]
+    acknowledged = {write.revision for write in holders}
+    begun = [write.call for write in holders if write.revision == event.revision]
+    shown = {
+        e.revision for s in streams if s.ret <= stream.ret for e in s.events if e.key == event.key and (e.kind, e.value) == change
+    } - acknowledged
+    candidates = [w for w in writes if w.revision is None and w.changes.get(event.key) == change and w.call < stream.ret]
+    all_revisions = {e.revision for s in streams for e in s.events}
+    shown |= {r for r in all_revisions - acknowledged if any(_is_sole_explanation(w.call, r, event.key, writes, streams) for w in candidates)}
+    return min(begun) > stream.ret if begun else len(shown) > len(candidates)

@@ -1,0 +1,123 @@
+"""Find the write that each read of an ok transaction saw, and the reads that no level can explain.
+
+Every axiom needs the relation "t3 reads x from t1", and a read without a writer violates all levels. Values must identify their writer. A
+read with several possible writers is left out. That can only hide an anomaly, so the verdict is then `unknown` unless something else is
+wrong.
+
+A read is internal if its own transaction wrote the key earlier. An external read is explained by another transaction that did not fail and
+whose last write to the key is that value; a read of null is also explained by the initial state. An unexplained read is garbage-read, G1a,
+G1b or future-read, depending on who wrote the value.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn
+from splitbrain.harness.core.op import FAIL, OK
+
+INITIAL = -1  # in place of a transaction number: the initial state
+INTERNAL, GARBAGE, ABORTED, INTERMEDIATE, FUTURE = "internal", "garbage-read", "G1a", "G1b", "future-read"
+FINDING_TYPES = (GARBAGE, ABORTED, INTERMEDIATE, FUTURE, INTERNAL)
+
+
+class Read(NamedTuple):
+    """An external read: its position among the transaction's micro-ops, its key, and the number of the transaction that it read from."""
+
+    at: int
+    key: Hashable
+    writer: int
+
+
+class Finding(NamedTuple):
+    """An unexplained read. `writer` is a transaction that wrote the value but cannot explain it; `own` is what an internal read should
+    return.
+    """
+
+    type: str
+    reader: int
+    at: int
+    writer: int | None = None
+    own: Any = None
+
+
+class AmbiguousRead(NamedTuple):
+    """A read of a value that several transactions may have written."""
+
+    reader: int
+    at: int
+    writers: tuple[int, ...]
+
+
+class ReadsFrom:
+    """The reads-from relation of a history.
+
+    committed  per transaction: whether it is ok, or has an unknown outcome and one of its writes was read
+    last       per transaction: key -> the last value that it wrote
+    reads      per transaction: its external reads that have exactly one possible writer; empty unless it is ok
+    findings   the reads that no level explains
+    unclear    the reads with several possible writers
+    seen       how many reads of ok transactions returned a result
+    """
+
+    def __init__(self, txns: Sequence[Txn], counts: Callable[[int, int], bool] | None = None) -> None:
+        """`counts(number, position)` selects the reads to check, for use when `txns` is only part of a history. The default is all."""
+        self.txns = txns
+        self._counts = counts
+        self.findings: list[Finding] = []
+        self.unclear: list[AmbiguousRead] = []
+        self.seen = 0
+        self.last: list[dict[Hashable, Any]] = [{mop.key: mop.value for mop in txn.mops if mop.kind == WRITE} for txn in txns]
+        self._written: dict[tuple[Hashable, Any], list[int]] = {}
+        for txn in txns:
+            for key, value in dict.fromkeys((mop.key, mop.value) for mop in txn.mops if mop.kind == WRITE):
+                self._written.setdefault((key, value), []).append(txn.number)
+        self.committed = [txn.outcome == OK for txn in txns]
+        self.reads = [self._resolve_reads(txn) if txn.outcome == OK else [] for txn in txns]
+
+    def _resolve_reads(self, txn: Txn) -> list[Read]:
+        own: dict[Hashable, Any] = {}
+        reads: list[Read] = []
+        for at, mop in enumerate(txn.mops):
+            if mop.kind == WRITE:
+                own[mop.key] = mop.value
+            elif mop.value is UNSEEN or (self._counts is not None and not self._counts(txn.number, at)):
+                continue
+            elif mop.key in own:
+                self.seen += 1
+                if own[mop.key] != mop.value:
+                    self.findings.append(Finding(INTERNAL, txn.number, at, own=own[mop.key]))
+            else:
+                self.seen += 1
+                writer = self._find_writer(txn.number, at, mop.key, mop.value)
+                if writer is not None:
+                    reads.append(Read(at, mop.key, writer))
+        return reads
+
+    def _find_writer(self, reader: int, at: int, key: Hashable, value: Any) -> int | None:
+        """Return the read's only possible writer. Otherwise record why there is none, or several, and return None."""
+        written = self._written.get((key, value), ())
+        explaining = [
+            number for number in written if number != reader and self.txns[number].outcome != FAIL and self.last[number][key] == value
+        ]
+        if value is None:
+            explaining.insert(0, INITIAL)
+        if len(explaining) == 1:
+            if explaining[0] != INITIAL:
+                self.committed[explaining[0]] = True
+            return explaining[0]
+        if explaining:
+            self.unclear.append(AmbiguousRead(reader, at, tuple(explaining)))
+            return None
+        others = [number for number in written if number != reader]
+        not_failed = [number for number in others if self.txns[number].outcome != FAIL]
+        if reader in written:
+            self.findings.append(Finding(FUTURE, reader, at, reader))
+        elif not_failed:
+            self.findings.append(Finding(INTERMEDIATE, reader, at, not_failed[0]))
+        elif others:
+            self.findings.append(Finding(ABORTED, reader, at, others[0]))
+        else:
+            self.findings.append(Finding(GARBAGE, reader, at))
+        return None

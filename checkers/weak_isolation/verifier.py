@@ -1,0 +1,163 @@
+"""Verify a weak-isolation witness against the history, edge by edge, using only the axioms.
+
+This second, simple implementation uses no other code of the package, and reads the ops itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.checkers.transactions.txns import select_mops_op
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.verdict import Anomaly
+
+_START = "the initial state"
+_LEVEL_BY_TYPE = {"G1c": 0, "non-monotonic-read": 1, "fractured-read": 2, "causality-violation": 3}
+
+
+class _Txn(NamedTuple):
+    number: int
+    process: int | str
+    outcome: str
+    mops: list[Any]
+
+
+def verify_witness(history: History, anomaly: Anomaly) -> bool:
+    """Return whether the quoted ops are in the history and demonstrate the anomaly. Each edge takes a pass over the history."""
+    txns = _read_txns(history)
+    named = {quoted["name"]: txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
+    cast = {name: txn for name, txn in named.items() if txn is not None}
+    if len(cast) < len(named) or any(not _matches_quote(cast[quoted["name"]], quoted["value"]) for quoted in anomaly.witness["txns"]):
+        return False
+    edges = anomaly.witness["edges"]
+    if not edges:
+        return _verify_phenomenon(anomaly, cast, list(txns.values()))
+    base, process = anomaly.type.removesuffix("-process"), anomaly.type.endswith("-process")
+    verifier = _EdgeVerifier(list(txns.values()), cast, _LEVEL_BY_TYPE[base], bool(history.header.get("first_txn")))
+    joined = all(edge["to"] == after["from"] for edge, after in pairwise([*edges, edges[0]]))
+    visited = [edge["from"] for edge in edges]
+    return joined and len(set(visited)) == len(visited) and all(map(verifier.verify_edge, edges)) and verifier.used_session == process
+
+
+def _read_txns(history: History) -> dict[int, _Txn]:
+    found = {}
+    for number, call in enumerate(history.calls()):
+        op, seen = select_mops_op(call)
+        mops = [[f, k, None if f == "r" and not seen else v] for f, k, v in op.value]
+        found[call.invoke.index] = _Txn(number, call.invoke.process, call.outcome, mops)
+    return found
+
+
+def _is_same(a: Any, b: Any) -> bool:
+    return bool(msgspec.json.encode(a) == msgspec.json.encode(b) and type(a) is type(b))
+
+
+def _matches_quote(txn: _Txn, mops: Sequence[Any]) -> bool:
+    return len(txn.mops) == len(mops) and all(all(map(_is_same, one, other)) for one, other in zip(txn.mops, mops, strict=True))
+
+
+def _writes(txn: _Txn, key: Any) -> list[Any]:
+    return [mop[2] for mop in txn.mops if mop[0] == "w" and _is_same(mop[1], key)]
+
+
+def _is_external_read(txn: _Txn, at: int) -> bool:
+    return txn.outcome == "ok" and txn.mops[at][0] == "r" and not _writes(txn._replace(mops=txn.mops[:at]), txn.mops[at][1])
+
+
+class _EdgeVerifier:
+    """Verifies the edges of a cycle for one level. Afterwards, `used_session` says whether an edge or premise needed session order."""
+
+    def __init__(self, txns: list[_Txn], cast: dict[str, _Txn], level: int, first: bool) -> None:
+        self.txns, self.cast, self.level, self.first = txns, cast, level, first
+        self.used_session = False
+
+    def verify_edge(self, edge: dict[str, Any]) -> bool:
+        if edge["kind"] in ("session", "first"):
+            return self.verify_step(edge["from"], edge["to"], reads=False)
+        reader = self.cast.get(edge.get("reader", ""))
+        if reader is None:
+            return False
+        key, value = edge["key"], edge["value"]
+        if not self.matches_read(reader, edge["at"], key, value):
+            return False
+        if edge["kind"] == "wr":
+            return reader is self.cast[edge["to"]] and self.read_from(reader, edge["at"], edge["from"])
+        before = self.cast.get(edge["from"])
+        if before is None or before is reader or not self.is_committed(before) or not _writes(before, key):
+            return False
+        return edge["from"] != edge["to"] and self.read_from(reader, edge["at"], edge["to"]) and self.verify_premise(edge, before, reader)
+
+    def verify_premise(self, edge: dict[str, Any], before: _Txn, reader: _Txn) -> bool:
+        if "by" in edge:
+            early_enough = self.level == 2 or (self.level == 1 and edge["by"] < edge["at"])
+            return early_enough and _is_external_read(reader, edge["by"]) and self.read_from(reader, edge["by"], edge["from"])
+        route = edge["path"]
+        if self.cast[route[0]] is not before or self.cast[route[-1]] is not reader or len(route) < 2:
+            return False
+        if self.level == 2:
+            return len(route) == 2 and self.verify_step(*route, reads=False)
+        return self.level == 3 and all(self.verify_step(*pair, reads=True) for pair in pairwise(route))
+
+    def verify_step(self, source: str, target: str, *, reads: bool) -> bool:
+        """Verify one step of session order, from the first transaction or, with `reads`, of reads-from."""
+        if target == _START or not self.is_committed(self.cast[target]):
+            return False
+        if source == _START:
+            return True
+        one, other = self.cast[source], self.cast[target]
+        if self.first and one.number == 0 and one is not other and one.outcome == "ok":
+            return True
+        if reads and any(_is_external_read(other, at) and self.read_from(other, at, source) for at in range(len(other.mops))):
+            return True
+        self.used_session = True
+        return one.process == other.process and one.number < other.number and one.outcome == "ok"
+
+    def matches_read(self, reader: _Txn, at: int, key: Any, value: Any) -> bool:
+        return _is_external_read(reader, at) and _is_same(reader.mops[at][1], key) and _is_same(reader.mops[at][2], value)
+
+    def read_from(self, reader: _Txn, at: int, writer: str) -> bool:
+        """Return whether `writer` is the read's only possible writer."""
+        possible = self.possible_writers(reader, at)
+        return len(possible) == 1 and possible[0] is self.cast.get(writer)
+
+    def possible_writers(self, reader: _Txn, at: int) -> list[_Txn | None]:
+        _, key, value = reader.mops[at]
+        possible: list[_Txn | None] = [None] if value is None else []
+        for txn in self.txns:
+            if txn is not reader and txn.outcome != "fail" and (written := _writes(txn, key)) and _is_same(written[-1], value):
+                possible.append(txn)
+        return possible
+
+    def is_committed(self, txn: _Txn) -> bool:
+        if txn.outcome != "info":
+            return txn.outcome == "ok"
+        return any(
+            self.possible_writers(reader, at) == [txn]
+            for reader in self.txns
+            for at in range(len(reader.mops))
+            if _is_external_read(reader, at) and _writes(txn, reader.mops[at][1])
+        )
+
+
+def _verify_phenomenon(anomaly: Anomaly, cast: dict[str, _Txn], txns: list[_Txn]) -> bool:
+    """Verify that the quoted read is unexplained in the way that the anomaly's type says."""
+    reader, at = cast[anomaly.witness["reader"]], anomaly.witness["at"]
+    f, key, value = reader.mops[at]
+    if f != "r" or reader.outcome != "ok" or not _is_same(key, anomaly.witness["key"]) or not _is_same(value, anomaly.witness["value"]):
+        return False
+    if anomaly.type == "internal":
+        own = _writes(reader._replace(mops=reader.mops[:at]), key)
+        return bool(own) and not _is_same(own[-1], value)
+    if not _is_external_read(reader, at) or _EdgeVerifier(txns, cast, 0, False).possible_writers(reader, at):
+        return False
+    writers = [txn for txn in txns if any(_is_same(value, written) for written in _writes(txn, key))]
+    others = [txn for txn in writers if txn is not reader]
+    if reader in writers:
+        return anomaly.type == "future-read"
+    if any(txn.outcome != "fail" for txn in others):
+        return anomaly.type == "G1b" and cast["T1"] in others and cast["T1"].outcome != "fail"
+    return anomaly.type == ("G1a" if others else "garbage-read") and (not others or cast["T1"] in others)

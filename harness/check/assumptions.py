@@ -1,0 +1,155 @@
+"""Finds the assumptions that a finding depends on, by checking the same history again with other options.
+
+A file does not say what a register's initial value is, or whether an account may be overdrawn. The verdict must name such an assumption and
+the option that changes it. Checkers suggest alternatives from their findings (`otherwise`). Each is tried, and only those under which the
+finding disappears are reported.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from math import inf
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.check.protocol import Checker, Otherwise
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.check.case import Case, CheckRequest, is_builtin_check
+from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+
+TIMEOUT_S = 30.0  # time limit for these extra checks
+MAX_CHANGED_ASSUMPTIONS = 3  # in one trial
+CheckerFactory = Callable[[CheckerSpec, CheckRequest], Checker]
+
+
+class Trial(NamedTuple):
+    """A checker's verdict with some assumptions changed."""
+
+    changed: tuple[Otherwise, ...]
+    verdict: Verdict
+
+
+def annotate_assumptions(case: Case, question: CheckRequest, verdicts: dict[str, Verdict], make: CheckerFactory) -> None:
+    """Fill `rests_on` of the anomalies that violate the promised model."""
+    budget = question.budget
+    for spec in case.specs:
+        verdict = verdicts.get(spec.name)
+        if verdict is None or verdict.valid is not False:
+            continue
+        checker = make(spec, question)
+        if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
+            continue
+        pure = is_builtin_check(checker, spec, question)
+        for job in (partial(_try_alternatives, case, spec, question, make, verdict), partial(_list_untried_alternatives, case, checker, question, verdict)):
+            found = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, TIMEOUT_S), budget.memory_mb)[spec.name]
+            if "rests_on" in found.facts:
+                for anomaly, explanations in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
+                    anomaly.rests_on = explanations
+                break
+
+
+def format_option(name: str, value: Any) -> str:
+    """Format `-o name=value`, quoted for a shell. A string that looks like another JSON value keeps its quotes."""
+    text = msgspec.json.encode(value).decode()
+    if isinstance(value, str):
+        try:
+            msgspec.json.decode(value)
+        except msgspec.DecodeError:
+            text = value
+    return f"-o {shlex.quote(f'{name}={text}')}"
+
+
+def _try_alternatives(case: Case, spec: CheckerSpec, question: CheckRequest, make: CheckerFactory, verdict: Verdict) -> Verdict:
+    """Find, for each anomaly, the changes under which it disappears. Prefer the fewest remaining findings, then the fewest changes.
+
+    The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
+    """
+    trials = [trial for trial in _iter_trials(case, spec, question, make, Trial((), verdict)) if _find_first_violation(trial.verdict) >= _find_first_violation(verdict)]
+    rests_on = []
+    for anomaly in verdict.anomalies:
+        gone = [trial for trial in trials if _count_findings(trial.verdict) <= _count_findings(verdict) and _is_gone(anomaly, trial.verdict)]
+        best = min(gone, key=lambda trial: (_count_findings(trial.verdict), len(trial.changed)), default=None)
+        rests_on.append([one.says for one in best.changed] if best is not None else [])
+    return Verdict(True, facts={"rests_on": rests_on})
+
+
+def _list_untried_alternatives(case: Case, checker: Checker, question: CheckRequest, verdict: Verdict) -> Verdict:
+    """Return the suggested alternatives without trying them, for when that takes too long."""
+    explanations = [f"{one.says} (not tried: the check took too long)" for one in _iter_alternatives(case, checker, question, verdict)]
+    return Verdict(True, facts={"rests_on": [explanations for _ in verdict.anomalies]})
+
+
+def _iter_trials(case: Case, spec: CheckerSpec, question: CheckRequest, make: CheckerFactory, before: Trial) -> Iterator[Trial]:
+    """Yield the trials with one more assumption changed and, recursively, with further ones that their findings suggest."""
+    changed = {name for one in before.changed for name in one.options}
+    checker = make(spec, _apply_alternatives(question, before.changed))
+    for one in _iter_alternatives(case, checker, question, before.verdict):
+        if changed & one.options.keys():
+            continue
+        chosen = (*before.changed, one)
+        try:
+            trial = Trial(chosen, make(spec, _apply_alternatives(question, chosen)).check(case.history, case.context))
+        except SplitbrainError:  # the history does not fit these options
+            continue
+        yield trial
+        if trial.verdict.valid is False and len(chosen) < MAX_CHANGED_ASSUMPTIONS:
+            yield from _iter_trials(case, spec, question, make, trial)
+
+
+def _iter_alternatives(case: Case, checker: Checker, question: CheckRequest, verdict: Verdict) -> Iterator[Otherwise]:
+    """Yield the alternatives to try: dropping each stricter option that the user set, then the checker's own suggestions."""
+    demands: Sequence[str] = getattr(checker, "demands", ())
+    if question.failed_cas != "nothing" and "failed_cas" in demands:
+        yield Otherwise({"failed_cas": "nothing"}, "--failed-cas observes was given; without it, this is not a finding")
+    for name, value in question.options.items():
+        if name in demands:
+            yield Otherwise({name: msgspec.UNSET}, f"{format_option(name, value)} was given; without it, this is not a finding")
+    if hasattr(checker, "otherwise") and not _is_after_first_fault(case, verdict):
+        for one in checker.otherwise(case.history, verdict):
+            if not case.context.is_run:
+                yield one
+            elif "nil" not in one.options:  # our own clients always record what they read
+                yield one._replace(says=f"{one.says} (an option of `splitbrain check`)")
+
+
+def _is_after_first_fault(case: Case, verdict: Verdict) -> bool:
+    """Return whether a run showed no violation before its first fault.
+
+    A wrong assumption would have shown by then, so changing one now would only hide a bug.
+    """
+    if not case.context.is_run:
+        return False
+    return any(fault.first < _find_first_violation(verdict) for fault in fault_intervals(case.history) if not fault.skipped)
+
+
+def _find_first_violation(verdict: Verdict) -> float:
+    """Return the position at which the earliest violation shows. An assumption that makes earlier ops wrong is not plausible."""
+    violations = [anomaly for anomaly in verdict.anomalies if anomaly.ops and not anomaly.allowed] if verdict.valid is False else []
+    return min((max(anomaly.ops) for anomaly in violations), default=inf)
+
+
+def _apply_alternatives(question: CheckRequest, changed: Sequence[Otherwise]) -> CheckRequest:
+    options = dict(question.options)
+    for one in changed:
+        options |= one.options
+    failed_cas = options.pop("failed_cas", question.failed_cas)
+    return question._replace(
+        options={name: value for name, value in options.items() if value is not msgspec.UNSET},
+        failed_cas=question.failed_cas if failed_cas is msgspec.UNSET else failed_cas,
+    )
+
+
+def _count_findings(verdict: Verdict) -> int:
+    return sum(verdict.counts.values()) if verdict.valid is False else 0
+
+
+def _is_gone(anomaly: Anomaly, verdict: Verdict) -> bool:
+    """Return whether no finding covers the anomaly's ops any more. Another may have replaced it, as only one is reported per object."""
+    same = [other for other in verdict.anomalies if other.type == anomaly.type]
+    return verdict.valid is not False or not any(set(anomaly.ops) <= set(other.ops) for other in same)

@@ -1,0 +1,212 @@
+"""Runs each checker in a forked child with a time and memory limit, so that one that fails does not affect the others.
+
+A checker may raise, run for hours inside C code, or use all memory. Each of these gives `unknown` with the reason. The child shares the
+history and its columns without copying, and sends its verdict back through a pipe.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import os
+import resource
+import selectors
+import signal
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple, NoReturn
+
+import msgspec
+
+from splitbrain.harness.core.util.child_process import exit_with_parent
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.util import memory
+from splitbrain.harness.core.verdict import Verdict
+
+MEMORY_POLL_S = 0.2  # interval between checks of free memory
+IN_PROCESS_TIMEOUT_S = 2.0  # for a job that runs without a child, in an expendable process
+expendable = False  # whether this process may die instead of giving a verdict, because another then retries (several.py)
+
+
+class Job(NamedTuple):
+    """A checker to run: its name in results.json, and the call (`judge`). If `pure`, it changes nothing that a later job could see."""
+
+    name: str
+    judge: Callable[[], Verdict]
+    pure: bool = False
+
+
+class _Child(NamedTuple):
+    job: Job
+    pid: int
+    deadline: float
+    chunks: list[bytes]
+
+
+def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int = 2) -> dict[str, Verdict]:
+    """Run each job in its own child, `at_once` at a time, and return the verdicts by name in the order given.
+
+    Each child gets `timeout_s` of wall time and `memory_mb` beyond the shared memory. A job that raises or is stopped gets `unknown`.
+    """
+    if expendable and all(job.pure for job in jobs):
+        return {job.name: _run_in_process(job, min(timeout_s, IN_PROCESS_TIMEOUT_S), memory_mb) for job in jobs}
+    waiting, verdicts = list(jobs)[::-1], {}
+    with selectors.DefaultSelector() as selector:
+        try:
+            while waiting or selector.get_map():
+                while waiting and len(selector.get_map()) < at_once:
+                    _start_child(waiting.pop(), timeout_s, memory_mb, selector)
+                for name, verdict in _collect(selector, timeout_s, memory_mb):
+                    verdicts[name] = verdict
+        finally:  # the caller may survive Ctrl-C, as pytest does, so no child may be left
+            for key in list(selector.get_map().values()):
+                os.kill(key.data.pid, signal.SIGKILL)
+                _reap_child(selector, key.fd, key.data, Verdict("unknown"), memory_mb)
+    return {job.name: verdicts[job.name] for job in jobs}
+
+
+def _run_in_process(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
+    """Run a job without forking, which would take longer than checking a small history. Any unexpected failure ends the process."""
+    limits = resource.getrlimit(resource.RLIMIT_DATA)
+    try:
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.setitimer(signal.ITIMER_REAL, max(timeout_s, 1e-6))  # 0 would be no limit
+        _limit_memory(memory_mb)
+        return msgspec.json.decode(msgspec.json.encode(job.judge(), enc_hook=str), type=Verdict)  # as if it had come through a pipe
+    except SplitbrainError as error:
+        return _verdict_from_error(error)
+    except BaseException:
+        os._exit(1)
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+        with contextlib.suppress(OSError, ValueError):
+            resource.setrlimit(resource.RLIMIT_DATA, limits)
+
+
+def _start_child(job: Job, timeout_s: float, memory_mb: int, selector: selectors.BaseSelector) -> None:
+    reading, writing = os.pipe()
+    parent, pid = os.getpid(), os.fork()
+    if pid == 0:
+        os.close(reading)
+        _run_child(job, writing, memory_mb, parent)
+    os.close(writing)
+    selector.register(reading, selectors.EVENT_READ, _Child(job, pid, time.monotonic() + timeout_s, []))
+
+
+def _run_child(job: Job, writing: int, memory_mb: int, parent: int) -> NoReturn:
+    """In the child: run the job, send its verdict, and exit without running the parent's clean-up."""
+    code = 1
+    try:
+        try:
+            _prepare_child(memory_mb, parent)
+            payload = msgspec.json.encode(job.judge(), enc_hook=str)
+        except SplitbrainError as error:
+            payload = msgspec.json.encode(_verdict_from_error(error))
+        except MemoryError:
+            payload = _encode_unknown(f"the checker needed more than its budget of {memory_mb} MB (--memory)")
+        except RecursionError:
+            payload = _encode_unknown("the history nests deeper than the checker can follow")
+        except BaseException as error:  # whatever a checker does, the others must go on
+            payload = _encode_unknown(f"the checker failed: {type(error).__name__}: {error}{_format_location(error)}")
+        while payload:
+            payload = payload[os.write(writing, payload) :]
+        code = 0
+    finally:
+        os._exit(code)
+
+
+def _prepare_child(memory_mb: int, parent: int) -> None:
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent gets Ctrl-C too, and ends its children
+    signal.signal(signal.SIGTERM, signal.SIG_DFL)
+    exit_with_parent(parent)
+    with contextlib.suppress(OSError):  # if memory runs out, the OOM killer should pick this process, not the parent
+        Path("/proc/self/oom_score_adj").write_text("1000")
+    _limit_memory(memory_mb)
+    gc.set_threshold(100_000, 50, 1000)  # millions of new objects, hardly any of them garbage
+
+
+def _encode_unknown(reason: str) -> bytes:
+    return msgspec.json.encode(Verdict("unknown", reason=reason.encode(errors="backslashreplace").decode()))
+
+
+def _limit_memory(memory_mb: int) -> None:
+    """Limit this process's further memory. Do nothing if there is no /proc or the limit cannot be set."""
+    with contextlib.suppress(OSError, ValueError, OverflowError):
+        resource.setrlimit(resource.RLIMIT_DATA, (_compute_data_limit(memory_mb), resource.getrlimit(resource.RLIMIT_DATA)[1]))
+
+
+def _verdict_from_error(error: SplitbrainError) -> Verdict:
+    """Return an `unknown` verdict with the error's message, on one line, as its reason."""
+    return Verdict("unknown", reason=str(error).replace("\nWay out: ", " Way out: ").removesuffix("."))
+
+
+def _format_location(error: BaseException) -> str:
+    traceback = error.__traceback__
+    while traceback is not None and traceback.tb_next is not None:
+        traceback = traceback.tb_next
+    if traceback is None:
+        return ""
+    code = traceback.tb_frame.f_code
+    return f" ({os.path.basename(os.path.dirname(code.co_filename))}/{os.path.basename(code.co_filename)}:{traceback.tb_lineno})"
+
+
+def _compute_data_limit(memory_mb: int) -> int:
+    """Return the process's current data size plus the budget, in bytes, capped by what `ulimit -d` allows."""
+    used_kb = 0
+    with open("/proc/self/status") as status:
+        for line in status:
+            if line.startswith("VmData:"):
+                used_kb = int(line.split()[1])
+    limit, hard = (used_kb << 10) + (memory_mb << 20), resource.getrlimit(resource.RLIMIT_DATA)[1]
+    return limit if hard == resource.RLIM_INFINITY else min(limit, hard)
+
+
+def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int) -> list[tuple[str, Verdict]]:
+    """Wait until a child sends data, exits, or exceeds its time. Return the verdicts of those that ended."""
+    children = {key.fd: key.data for key in selector.get_map().values()}
+    wait_s = max(0.0, min(child.deadline for child in children.values()) - time.monotonic())
+    ended: list[tuple[str, Verdict]] = []
+    readable = selector.select(min(wait_s, MEMORY_POLL_S))
+    for key, _ in readable:
+        chunk = os.read(key.fd, 1 << 20)
+        if chunk:
+            key.data.chunks.append(chunk)
+        else:
+            ended.append(_reap_child(selector, key.fd, key.data, None, memory_mb))
+            children.pop(key.fd)
+    if children and not readable and memory.is_memory_low():  # kill the largest child, but only if none is about to finish
+        fd, child = max(children.items(), key=lambda pair: _measure_private_memory(pair[1].pid))
+        os.kill(child.pid, signal.SIGKILL)
+        limit_text = memory.measure_free_memory().bound
+        reason = f"the checker was stopped before all memory was taken ({limit_text}): judge a smaller part, or give it more memory"
+        ended.append(_reap_child(selector, fd, children.pop(fd), Verdict("unknown", reason=reason), memory_mb))
+    for fd, child in children.items():
+        if time.monotonic() >= child.deadline:
+            os.kill(child.pid, signal.SIGKILL)
+            reason = f"the checker was stopped after its budget of {timeout_s:g} s (--timeout)"
+            ended.append(_reap_child(selector, fd, child, Verdict("unknown", reason=reason), memory_mb))
+    return ended
+
+
+def _measure_private_memory(pid: int) -> int:
+    """Return a process's private resident memory, in pages."""
+    try:
+        resident, shared = Path(f"/proc/{pid}/statm").read_text().split()[1:3]
+    except (OSError, ValueError):
+        return 0
+    return int(resident) - int(shared)
+
+
+def _reap_child(selector: selectors.BaseSelector, fd: int, child: _Child, verdict: Verdict | None, memory_mb: int) -> tuple[str, Verdict]:
+    selector.unregister(fd)
+    os.close(fd)
+    _, status = os.waitpid(child.pid, 0)
+    if verdict is None:
+        try:
+            verdict = msgspec.json.decode(b"".join(child.chunks), type=Verdict)
+        except msgspec.DecodeError:
+            how = f"signal {os.WTERMSIG(status)}" if os.WIFSIGNALED(status) else f"exit code {os.waitstatus_to_exitcode(status)}"
+            oom_note = ", as the kernel does when memory runs out" if status == signal.SIGKILL else ""
+            verdict = Verdict("unknown", reason=f"the checker's process ended by {how}{oom_note} (budget: {memory_mb} MB)")
+    return child.job.name, verdict

@@ -1,0 +1,223 @@
+"""Loads the case to check: the history of a run or file, the checkers of its workload or of `--as`, and their context.
+
+`check`, `run`, `explain` and `--minimize` share this. It reads only the run's folder (plan.toml, history.jsonl, events.jsonl), so no
+cluster is needed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, NamedTuple, NoReturn
+
+from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.logs import RunLogs
+from splitbrain.harness.core.protocols.target import node_names
+from splitbrain.harness.core.protocols.workload import Workload
+
+ALL_MODELS_HINT = "`splitbrain list models` shows all; your own: --as FILE.py:Class"
+MAX_NODES = 100  # a node has a fixed address in a network of 254
+STATS = CheckerSpec("stats")  # counts operations; runs for every history
+
+
+class Budget(NamedTuple):
+    """The limits of each checker: seconds of wall time, MB of memory besides the history."""
+
+    timeout_s: float = 120.0
+    memory_mb: int = 4096
+
+
+class CheckRequest(NamedTuple):
+    """The user's options for checking a path. Empty fields are derived from the path."""
+
+    as_model: str = ""
+    format: str = "auto"
+    consistency: str = ""
+    budget: Budget = Budget()
+    failed_cas: str = "nothing"
+    require_faults: bool = False
+    options: Mapping[str, Any] = MappingProxyType({})  # the checkers' options, from `-o`
+    allow_code: bool = False  # allow importing code that is named by a run recorded elsewhere
+
+
+class Case(NamedTuple):
+    """A history with everything needed to check it. `path` is as the user gave it."""
+
+    path: str
+    history: History
+    specs: Sequence[CheckerSpec]
+    context: CheckContext
+    seed: int | None = None
+    complete: bool = True  # False: some of a run's checkers are unknown
+
+    def clients_only(self) -> Case:
+        """Return a copy without the checkers that every run has, so that only what clients observed is checked."""
+        run_checkers = collect_declarations("checkers", "RUNS")
+        return self._replace(specs=[spec for spec in self.specs if spec.name not in run_checkers and not spec.informs])
+
+
+def is_builtin_check(checker: object, spec: CheckerSpec, question: CheckRequest) -> bool:
+    """Return whether a check involves no code of a user or of another package."""
+    own_model = "model" in question.options or ".py" in str(spec.options)
+    return type(checker).__module__.startswith("splitbrain.checkers.") and not own_model
+
+
+def read_case(path: Path, question: CheckRequest) -> Case:
+    """Load a run's folder according to its plan, or any other path as a history file. Raise SplitbrainError or OSError."""
+    if (path / "plan.toml").is_file() and not question.as_model:
+        return _read_run_case(path, question)
+    return _read_file_case(path, question)
+
+
+def _read_file_case(path: Path, question: CheckRequest) -> Case:
+    from splitbrain.harness.history.read import read_history
+    from splitbrain.harness.check.infer import infer_model, normalize_op_names, explain_read_only_history
+
+    history = read_history(path, question.format)
+    if ".py" not in question.as_model:  # a user's model has its own names of operations
+        normalize_op_names(history)
+    name = question.as_model or infer_model(history)
+    if ".py" in name and not question.as_model:  # never run code named by a history, which may be untrusted
+        raise UsageError(
+            f"{path}: its header names code as the model, {name!r}", way_out="read that file; if you trust it, give it with --as"
+        )
+    unproved = "" if question.as_model else explain_read_only_history(history, name)
+    if unproved or (not name and not any(op.is_client for op in history.ops)):
+        stats = CheckerSpec("stats", {"unproved": unproved} if unproved else {})
+        return Case(str(path), history, [stats], CheckContext(expected=question.consistency))
+    model = _resolve_model(path, name) if name else _raise_unknown_model(path, history)
+    default = model.by_sessions if history.by_sessions and model.by_sessions else model.consistency
+    expected = question.consistency or str(history.header.get("consistency") or default)
+    specs = model.specs(history.by_sessions, expected)
+    return Case(str(path), history, [*specs, STATS], CheckContext(expected=expected))
+
+
+def _resolve_model(path: Path, name: str) -> Model:
+    """Resolve `--as`: a registered name, or a user's model of an object or invariant, FILE.py:Class."""
+    models = known_models()
+    if ".py" in name:
+        loaded = find("checkers", name, accept=_is_checker_or_model)
+        if hasattr(loaded, "check"):
+            return Model("", [CheckerSpec(name)])
+        general = next(model for model in models.values() if model.takes_models)
+        return Model(general.consistency, [CheckerSpec(spec.name, {**spec.options, "model": name}) for spec in general.checkers])
+    if name not in models:
+        if is_registered("checkers", name):
+            find("checkers", name)  # raises the reason if its module could not be loaded
+        from difflib import get_close_matches
+
+        near = get_close_matches(name, sorted(models), 1)
+        suggestion = f"did you mean {near[0]}? " if near else ""
+        raise UsageError(f"{path}: there is no model {name!r}", way_out=f"{suggestion}{ALL_MODELS_HINT}")
+    return models[name]
+
+
+def _is_checker_or_model(value: Any) -> bool:
+    """Return whether a value is an invariant, a checker or an object model that is not abstract."""
+    return (hasattr(value, "check") or hasattr(value, "step")) and not getattr(value, "__abstractmethods__", None)
+
+
+def _raise_unknown_model(path: Path, history: History) -> NoReturn:
+    """Raise UsageError because the ops do not determine the model, naming the models that fit."""
+    from splitbrain.harness.check.infer import list_possible_models
+
+    fs = sorted({op.f for op in history.ops[:5000] if op.is_client})
+    shown_names = ", ".join(fs[:6]) + (", …" if len(fs) > 6 else "")
+    if possible := list_possible_models(fs):
+        message = (
+            f"{path}: its operations ({shown_names}) could be of {'several models' if len(possible) > 1 else 'one that must be named'}"
+        )
+        raise UsageError(message, way_out=f"--as {' | '.join(possible)}; {ALL_MODELS_HINT}")
+    if fs == [""]:
+        raise UsageError(f"{path}: its operations do not say what was asked", way_out='give each its f: "read", "write", "txn", ..')
+    raise UsageError(f"{path}: no model is known by its operations ({shown_names})", way_out=f"name it, --as MODEL: {ALL_MODELS_HINT}")
+
+
+def _read_run_case(folder: Path, question: CheckRequest) -> Case:
+    from splitbrain.harness.store.resolve import make_workload
+    from splitbrain.harness.store.stored_checkers import reject_code_in_options, load_target_checkers
+    from splitbrain.harness.store.plan import is_recorded, locate_files, read_plan
+
+    plan = read_plan(folder / "plan.toml", question.allow_code, of_run=True)
+    locate_files(plan, folder)
+    events = read_events(folder / "events.jsonl")
+    plan.promised = next((str(event.get("model", "")) for event in events if event["event"] == "promised"), plan.promised)
+    history = _read_run_history(folder)
+    nodes = _get_serving_nodes(events) or node_names(min(plan.nodes, MAX_NODES))
+    # the prefix of the run's keys; the folder may have been renamed
+    run_id = str(history.header.get("run") or folder.name).rpartition("-")[2]
+    workload = make_workload(plan, nodes, run_id)
+    if question.consistency and (plan.expected or workload.model) != Workload.model:  # a weaker model's checker cannot decide another model
+        plan.consistency = question.consistency
+        workload = make_workload(plan, nodes, run_id)
+    expected = question.consistency or plan.expected or workload.model
+    requires = [] if plan.steps else workload.requires()  # a directed run has only the few ops of its script
+    context = build_run_context(plan.require_faults or question.require_faults, events, nodes, requires, expected)
+    context.logs = RunLogs(folder / "logs")
+    kind = "directed" if plan.steps else "load"
+    run_checkers = [CheckerSpec(name) for name, runs in collect_declarations("checkers", "RUNS").items() if kind in runs]
+    workload_specs = workload.judges()
+    target_specs = load_target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], question.allow_code)
+    stats = STATS if target_specs is not None else CheckerSpec(STATS.name, {"unproved": _explain_missing_target(plan.target)})
+    specs = [*workload_specs, *(target_specs or ()), stats, *run_checkers]
+    if not question.allow_code and not is_recorded(folder / "plan.toml"):
+        reject_code_in_options(specs, plan)
+    return Case(str(folder), history, specs, context, plan.seed, complete=target_specs is not None)
+
+
+def _explain_missing_target(target: str) -> str:
+    """Explain why a run of an earlier release, without a stored verdict, cannot be valid unless its target is loaded."""
+    file = split_file(target)
+    first = "copy that file into the current folder" if file and not Path(file[0]).is_file() else "read it"
+    return f"its target may add checkers, and {describe_code(target)} was not executed; {first}, and if you trust it add {ALLOW_CODE}"
+
+
+def read_recorded_case(folder: Path) -> Case:
+    """Load what a run recorded, without checkers: enough to show a stored verdict. Raise SplitbrainError or OSError."""
+    events = read_events(folder / "events.jsonl")
+    return Case(str(folder), _read_run_history(folder), [], build_run_context(False, events, _get_serving_nodes(events), [], ""), complete=False)
+
+
+def _read_run_history(folder: Path) -> History:
+    from splitbrain.harness.history.read import read_history
+
+    path = folder / "history.jsonl"
+    if path.exists() and not path.is_file():  # a pipe, or a link to a device, would never end
+        raise UsageError(f"{path} is not a regular file", way_out="give the folder of a whole run")
+    return read_history(path)
+
+
+def _get_serving_nodes(events: Sequence[dict[str, Any]]) -> list[str]:
+    """Return the nodes that clients talked to."""
+    return next((list(event.get("serving", event["nodes"])) for event in events if event["event"] == "nodes"), [])
+
+
+def build_run_context(
+    require_faults: bool, events: Sequence[dict[str, Any]], nodes: Sequence[str], requires: Sequence[Require], expected: str
+) -> CheckContext:
+    """Build the checkers' context from a run's events."""
+    faults: dict[str, dict[str, Any]] = next((event["faults"] for event in events if event["event"] == "faults"), {})
+    return CheckContext(
+        expected=expected,
+        nodes=list(nodes),
+        phases=extract_phases(events),
+        requires=list(requires),
+        faults=faults,
+        events=list(events),
+        is_run=True,
+        require_faults=require_faults,
+    )
+
+
+def extract_phases(events: Sequence[dict[str, Any]]) -> list[Phase]:
+    """Return a run's phases with their times. The last one ends with the last event."""
+    starts = [(event["phase"], event["time"]) for event in events if event["event"] == "phase"]
+    last = max((event["time"] for event in events), default=0)
+    ends = [*(start for _, start in starts[1:]), last][: len(starts)]  # a run may have been killed before its first event
+    return [Phase(name, start, end) for (name, start), end in zip(starts, ends, strict=True)]

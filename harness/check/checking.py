@@ -1,0 +1,178 @@
+"""Runs a case's checkers, each within the budget, and combines their verdicts into `Results`.
+
+`run` and `check` both use this, so an interrupted run can be checked too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
+from splitbrain.harness.check.assumptions import annotate_assumptions
+from splitbrain.harness.check.failed_writes import annotate_failed_writes
+from splitbrain.harness.check.run_failures import note_failures
+from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
+from splitbrain.harness.check.overlap_note import note_missing_overlap
+from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
+from splitbrain.harness.check.run_facts import ERROR_FILE, add_run_facts
+from splitbrain.harness.check.observed import has_observations
+from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.core.util.node_labels import read_node_labels
+from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, make_error_results, combine_verdicts
+from splitbrain.harness.core.verdict import Verdict, worst_verdict
+
+MAX_SMALL_HISTORY_LINES = 10_000
+INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
+_last_history: list[History | None] = [None]  # keeping a reference saves the time to free it before exit
+
+
+def check_path(path: Path, question: CheckRequest) -> Results:
+    """Check a run's folder or a history file. If the path cannot be checked, the results have an `error`."""
+    _last_history[0] = None  # two large histories may not fit into memory
+    try:
+        case = read_case(path, question)
+        _last_history[0] = case.history
+        return check_case(case, question)
+    except SplitbrainError as error:
+        return make_error_results(str(path), str(error))
+    except OSError as error:  # no permission for the folder, file name too long
+        return make_error_results(str(path), f"{path} cannot be read: {error.strerror}.\nWay out: give a run's folder or a history file.")
+
+
+def check_case(case: Case, question: CheckRequest) -> Results:
+    """Run the checkers and combine their verdicts. For a run, add to each anomaly the faults that were active."""
+    history, context = case.history, case.context
+    if context.is_run or len(history) > MAX_SMALL_HISTORY_LINES:
+        _warm(history, case.specs)
+    check_options_are_known([spec for spec in case.specs if not spec.informs], question)
+    checkers: dict[str, Checker] = {}
+    jobs: dict[bool, list[Job]] = {False: [], True: []}  # by whether they only inform
+    for spec in case.specs:
+        checker = checkers[spec.name] = make_checker(spec, question)
+        jobs[spec.informs].append(Job(spec.name, partial(check_and_verify, checker, history, context), is_builtin_check(checker, spec, question)))
+    # counting a few ops needs no budget, and takes less time than starting a process
+    counted = {job.name: job.judge() for job in jobs[False] if job.name == STATS.name and len(history) <= MAX_SMALL_HISTORY_LINES and not context.is_run}
+    verdicts = run_jobs([job for job in jobs[False] if job.name not in counted], *question.budget) | counted
+    _downgrade_if_nothing_observed(case, question, verdicts)
+    notes = list(history.notes)
+    with _note_if_fails("the search for assumptions", notes):
+        annotate_assumptions(case, question, verdicts, make_checker)
+    informing = run_jobs(jobs[True], min(question.budget.timeout_s, INFORM_LIMIT_S), question.budget.memory_mb)
+    verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing.items()}
+    results = combine_verdicts(case.path, verdicts, context.expected, notes)
+    results.seed = case.seed
+    deciding = {job.name: checkers[job.name] for job in jobs[False]}
+    with _note_if_fails("the description of the rules", results.notes):
+        add_user_rules(results, deciding, verdicts, asked=bool(question.consistency))
+        add_user_reports(results, deciding)
+    with _note_if_fails("the search for failed writes", results.notes):
+        annotate_failed_writes(history, [anomaly for anomaly in results.anomalies if anomaly.type not in results.meanings])
+    if context.is_run:
+        note_failures(results, context.events)
+        _describe_run(case, results)
+    elif results.valid is True:
+        with _note_if_fails("the search for overlapping operations", results.notes):
+            results.notes += note_missing_overlap(history)
+    return results
+
+
+def _describe_run(case: Case, results: Results) -> None:
+    """Add what the run tested, and what happened when its anomalies arose."""
+    context, folder = case.context, Path(case.path)
+    with _note_if_fails("the summary of the events", results.notes):
+        results.convergence, results.final_reads = _get_event_fields(context, "convergence"), _get_event_fields(context, "final-reads")
+        results.nodes = read_node_labels(context.events)
+        results.versions = _get_event_fields(context, "versions").get("nodes", {})
+        results.notes += [f"the run ended at its first proof: {event['type']}" for event in context.events if event["event"] == "proved"]
+        add_run_facts(results, context.events, folder)
+    if results.valid is True and context.unfinished and (folder / ERROR_FILE).exists():  # a full disk, or a mistake in a user's file
+        results.valid, results.holds = "unknown", []
+        results.reason = f"the run was cut short: {results.cut_short}; what was recorded shows no violation"
+    with _note_if_fails("the search for causes", results.notes):
+        annotate_causes(case.history, context.events, context.nodes, results, folder / "logs")
+    with _note_if_fails("the comparison with known findings", results.notes):
+        plan = read_plan(folder / "plan.toml")
+        results.tested = summarize_settings(plan)
+        results.tested["nodes"] = len(_get_event_fields(context, "nodes").get("nodes") or context.nodes)
+        if len(context.nodes) < results.tested["nodes"]:
+            results.tested["serving"] = len(context.nodes)
+        fault_phase_s = sum(phase.end - phase.start for phase in context.phases if phase.name == "fault") / 1e9
+        if 0 < fault_phase_s < plan.time_limit - 1:  # it was interrupted, or stopped at its first anomaly
+            results.tested["seconds"] = round(fault_phase_s, 1)
+        results.known = match_known_finding(plan, results) if results.valid is False else None
+
+
+@contextmanager
+def _note_if_fails(what: str, notes: list[str]) -> Iterator[None]:
+    """Guard a step that only explains the verdict: if it fails, add a note instead of raising."""
+    try:
+        yield
+    except Exception as error:
+        notes.append(f"{INCOMPLETE_PREFIX}{what} failed: {summarize_error(error)}")
+
+
+def _downgrade_if_nothing_observed(case: Case, question: CheckRequest, verdicts: dict[str, Verdict]) -> None:
+    """Change a valid verdict to `unknown` if no write succeeded and no read found anything, since nothing was tested."""
+    first = next((spec for spec in case.specs if spec.name in verdicts), None)
+    if first is None or worst_verdict(verdict.valid for verdict in verdicts.values()) is not True:
+        return
+    checker = make_checker(first, question)
+    telling: frozenset[str] = getattr(checker, "telling", frozenset())
+    if not has_observations(case.history, getattr(checker, "starts", None), telling=telling, refusals=question.failed_cas == "observes"):
+        reason = "no operation that succeeded found anything, so nothing was observed"
+        verdicts[first.name] = Verdict("unknown", reason=reason, facts=verdicts[first.name].facts)
+
+
+def get_checker_options(name: str) -> Mapping[str, str]:
+    """Return the options of a checker that users may set: name -> one line of help."""
+    from splitbrain.harness.core.registry import find
+
+    declared: Mapping[str, str] = getattr(find("checkers", name), "options", {})
+    return declared
+
+
+def check_options_are_known(specs: Sequence[CheckerSpec], question: CheckRequest) -> None:
+    """Raise UsageError for an option that none of the checkers has."""
+    known = {option: help_text for spec in specs for option, help_text in get_checker_options(spec.name).items()}
+    unknown = sorted(question.options.keys() - known.keys())
+    if unknown:
+        available = "; ".join(f"{option}: {help_text}" for option, help_text in sorted(known.items())) or "none"
+        raise UsageError(f"no checker of this history has an option {unknown[0]!r}", way_out=f"there are: {available}")
+
+
+def make_checker(spec: CheckerSpec, question: CheckRequest) -> Checker:
+    """Construct the checker with the spec's options, overridden by those that the user set."""
+    from splitbrain.harness.core.registry import find
+
+    accepted = get_checker_options(spec.name)
+    given = dict(question.options)
+    if question.failed_cas != "nothing":
+        given["failed_cas"] = question.failed_cas
+    checker: Checker = find("checkers", spec.name)(**{**spec.options, **{name: value for name, value in given.items() if name in accepted}})
+    return checker
+
+
+def _warm(history: History, specs: Sequence[CheckerSpec]) -> None:
+    """Call a checker class's `warm(history)`, if it has one, before the fork, so that the children share its data."""
+    from splitbrain.harness.core.registry import find
+
+    for spec in specs:
+        if (warm := getattr(find("checkers", spec.name), "warm", None)) is not None:
+            warm(history)
+
+
+def _get_event_fields(context: CheckContext, name: str) -> dict[str, Any]:
+    """Return the fields of the run's first event with this name."""
+    found = next((event for event in context.events if event["event"] == name), {})
+    return {field: value for field, value in found.items() if field not in ("event", "time")}

@@ -1,0 +1,255 @@
+"""Adds to a run's findings what was happening when they arose: active faults, all nodes down at once, changes of the primary.
+
+"2,042 writes are lost" is only half an answer: users ask what caused it. This reports what the run recorded for that time, and leaves it to
+the reader to decide whether that was the cause.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.causes import RunFaults
+from splitbrain.harness.check.final_state import ON_NO_NODE
+from splitbrain.harness.check.intervals import FaultInterval, select_active, get_affected_nodes, format_fault_phrase
+from splitbrain.harness.check.log_evidence import select_relevant_lines
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.store.logs import LogLine, ServiceLines
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.core.verdict import Anomaly, Example, Happened, Loss, Shrank, Wrote
+
+MAX_SHOWN = 4  # faults, and log lines, named for one moment
+MAX_MERGED_SHRINKS = 3  # up to this many times at which nodes lost entries are treated as one span
+MIN_LOSSES_FOR_ONSET, ONSET_WINDOW_NS = 20, 1_000_000_000  # for saying that losses began with a fault
+
+
+class RunRecord(NamedTuple):
+    """What is known about a run besides its operations.
+
+    lines  returns the nodes' log lines between two times
+    held   node -> samples of (second, the number of entries that it held)
+    """
+
+    faults: RunFaults
+    events: Sequence[Mapping[str, Any]]
+    lines: Callable[[int, int], Iterable[LogLine]]
+    held: Mapping[str, Sequence[tuple[float, int]]]
+
+
+class Span(NamedTuple):
+    """When an anomaly arose.
+
+    right  the last op that shows nothing wrong, if there is one
+    wrong  the op that shows the anomaly
+    first  the position from which on faults count as possible causes
+    """
+
+    right: Op | None
+    wrong: Op
+    first: int
+
+
+def annotate_causes(
+    history: History, events: Sequence[Mapping[str, Any]], nodes: Sequence[str], results: Results, logs: Path | None = None
+) -> None:
+    """Fill in `faults`, `all_down` and `wrote` of anomalies, the circumstances of losses, and the results' `example`."""
+    cluster = next((event for event in events if event["event"] == "nodes"), {})
+    roles = cluster.get("roles") or dict.fromkeys(cluster.get("nodes", nodes), "")
+    faults = RunFaults(history, roles, cluster.get("serving", ()))
+    lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
+    run = RunRecord(faults, events, lines, results.convergence.get("held") or {})
+    for loss in (loss for at_end in results.at_end for loss in at_end.lost):
+        first, last = loss.ops[:2]
+        loss.shrank = _find_shrinks(loss, results.convergence)
+        loss.happened = _summarize_between(*_locate_loss(loss, history), (), run)
+        loss.during = _list_faults_throughout(first, last, loss, run)
+        loss.since = _list_faults_at_onset(first, loss, run)
+    if results.valid is False:
+        results.example = _find_earliest_violation(history, run, results)
+    for anomaly in results.anomalies:
+        if anomaly.ops:
+            touched = _get_involved_nodes(anomaly, history)
+            span = _find_span(anomaly, history, results, faults)
+            around = faults.rank_between(min(anomaly.ops), _find_proving_op(anomaly, history), touched)
+            anomaly.faults = [fault.text() for fault in (*around.matter, *around.others)]
+            anomaly.all_down = around.all_down
+            active_faults = faults.rank_between(span.first, span.wrong.index, touched).matter
+            anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, touched, active_faults, run)
+
+
+def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
+    return {node for index in anomaly.ops if (node := history.ops[index].node)} | set(anomaly.witness.get("nodes", ()))
+
+
+def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRecord) -> Happened:
+    """Summarize what happened between the ops at two positions."""
+    begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
+    around = run.faults.rank_between(first, last, nodes)
+    primary_changes, since = [], 0.0
+    for event in run.events:
+        if event["event"] == "primary-changed":
+            if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
+                seen = round(event["time"] / 1e9, 1)
+                primary_changes.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
+                primary_changes[-1]["held"] = _get_entry_counts(run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0))
+            since = round(event["time"] / 1e9, 1)
+    kinds = sorted({fault.kind for fault in (*around.matter, *around.others)})
+    faults = around.matter or around.others
+    shown, others = [_format_fault(fault, run.events) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
+    earlier = "" if faults else _describe_last_fault(last, run)
+    return Happened(around.all_down, shown, others, kinds, primary_changes, _select_log_lines(begin, end, nodes, around.matter, run), earlier)
+
+
+def _describe_last_fault(position: int, run: RunRecord) -> str:
+    """Describe the fault that ended last among those begun before a position. An unverified one may have had an effect too."""
+    begun = [fault for fault in run.faults.intervals if fault.first <= position and not fault.skipped]
+    fault = max(begun, key=lambda each: (each.in_place, each.last or each.first), default=None)
+    return "" if fault is None else _format_fault(fault, run.events) if fault.in_place else f"unverified {format_fault_phrase(fault)}"
+
+
+def _select_log_lines(begin: int, end: int, nodes: Collection[str], faults: Sequence[FaultInterval], run: RunRecord) -> list[Wrote]:
+    """Select relevant log lines between two times, starting earlier if one of these faults began earlier."""
+    return select_relevant_lines(run.lines(min([begin, *(fault.start for fault in faults)]), end), nodes, MAX_SHOWN)
+
+
+def _format_fault(fault: FaultInterval, events: Sequence[Mapping[str, Any]]) -> str:
+    """Format a fault, noting if it hit the primary: `restart of n1 (10.6 to 11.1 s; n1 was the primary)`."""
+    seen = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= fault.start]
+    affected_primaries = sorted(get_affected_nodes(fault.value).intersection(seen[-1])) if seen else []
+    text = format_fault_phrase(fault)
+    return f"{text.removesuffix(')')}; {affected_primaries[0]} was the primary)" if len(affected_primaries) == 1 else text
+
+
+def _get_entry_counts(held: Mapping[str, Sequence[tuple[float, int]]], nodes: Collection[str], at_s: float) -> dict[str, int]:
+    """Return how many entries these nodes held at their last joint sample before this time."""
+    seen = {node: [point for point in held.get(node, ()) if point[0] <= at_s][-1:] for node in sorted(nodes)}
+    latest = max((points[0][0] for points in seen.values() if points), default=0.0)
+    return {node: points[0][1] for node, points in seen.items() if points and points[0][0] == latest}
+
+
+def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
+    """Return when nodes' entry counts dropped, between the first acknowledgement and the read that misses the items.
+
+    Overlapping times are merged, and the largest drop comes first.
+    """
+    since, until = loss.acknowledged_s[0], loss.between_s[1]
+    found: list[Shrank] = []
+    for one in sorted(convergence.get("shrank") or (), key=lambda one: one["between_s"][0]):
+        begin, end = one["between_s"]
+        if end < since or begin > until:
+            continue
+        if found and begin < found[-1].between_s[1]:
+            found[-1].between_s = (found[-1].between_s[0], max(end, found[-1].between_s[1]))
+            before, after = found[-1].nodes.get(one["node"], (one["before"], one["after"]))
+            found[-1].nodes[one["node"]] = (before, min(after, one["after"]))
+        else:
+            found.append(Shrank((begin, end), {one["node"]: (one["before"], one["after"])}))
+    return sorted(found, key=lambda one: min(after - before for before, after in one.nodes.values()))
+
+
+def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
+    """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
+    first, _, last_present, missing = loss.ops
+    if loss.shrank:
+        times = [each.between_s for each in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
+        span = min(begin for begin, _ in times), max(end for _, end in times)
+        begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
+        return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
+    return last_present if loss.seen else first, missing
+
+
+def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -> list[str]:
+    """Describe the faults that were in effect at every acknowledgement. For a single item that would mean little."""
+    if loss.count < 2:
+        return []
+    begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
+    lasting = [fault for fault in run.faults.intervals if fault.in_place and not fault.over]
+    return [
+        _format_fault(fault, run.events) for fault in lasting if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
+    ]
+
+
+def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
+    """Describe the faults that began just before the first lost write. For only a few items that may be chance."""
+    at = run.faults.history.ops[first].time
+    begun = [fault for fault in run.faults.intervals if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= at - fault.start <= ONSET_WINDOW_NS]
+    return [_format_fault(fault, run.events) for fault in begun]
+
+
+def _find_earliest_violation(history: History, run: RunRecord, results: Results) -> Example | None:
+    """Return the reported violation that showed first, with its circumstances."""
+    broken = [anomaly for anomaly in results.anomalies if anomaly.ops and (not results.broken or anomaly.type in results.broken)]
+    spans = [(_find_span(anomaly, history, results, run.faults), anomaly) for anomaly in broken if not anomaly.allowed]
+    if not spans:
+        return None
+    during: Counter[str] = Counter()
+    for span, _ in spans:
+        during.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
+    first_fault = min((fault.first for fault in run.faults.intervals if not fault.skipped), default=len(history.ops))
+    (right, wrong, first), anomaly = min(spans, key=lambda pair: pair[0].wrong.index)
+    return Example(
+        anomaly.type,
+        (round(right.time / 1e9, 3) if right is not None else None, round(wrong.time / 1e9, 3)),
+        anomaly.kind,
+        anomaly.key,
+        _summarize_between(first, wrong.index, _get_involved_nodes(anomaly, history), run),
+        dict(during.most_common()),
+        len(spans),
+        sum(span.wrong.index < first_fault for span, _ in spans),
+    )
+
+
+def _find_span(anomaly: Anomaly, history: History, results: Results, faults: RunFaults) -> Span:
+    """Return the span in which an anomaly arose. If no fault was active then, widen it to the anomaly's earlier ops."""
+    span = _span_of_loss(anomaly, history, results) or _span_of_ops(anomaly, history)
+    if select_active(faults.intervals, span.first, span.wrong.index):
+        return span
+    first = min(span.first, *anomaly.ops)
+    return span._replace(first=first) if select_active(faults.intervals, first, span.wrong.index) else span
+
+
+def _span_of_loss(anomaly: Anomaly, history: History, results: Results) -> Span | None:
+    """Return the span in which a lost element disappeared, if only one is possible."""
+    if anomaly.kind != ON_NO_NODE:
+        return None
+    acknowledged = [index for index in anomaly.ops if history.ops[index].type == OK]
+    lost = [loss for at_end in results.at_end for loss in at_end.lost]
+    matching = [loss for loss in lost if any(loss.ops[0] <= index <= loss.ops[1] for index in acknowledged)]
+    if len(matching) != 1:
+        return None
+    right, missing = _locate_loss(matching[0], history)
+    return Span(history.ops[right], history.ops[missing], right)
+
+
+def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
+    """Return the span from the last completion of another operation to the op that shows the anomaly."""
+    last = _find_proving_op(anomaly, history)
+    ops = [history.ops[index] for index in sorted(anomaly.ops) if index <= last]
+    wrong = ops[-1]
+    before = [op for op in ops[:-1] if op.type != INVOKE and op.process != wrong.process]
+    before = before or [op for op in ops[:-1] if op.type != INVOKE]
+    began = _find_invocation(wrong, ops)
+    if not before:
+        return Span(None, wrong, began)
+    if before[-1].index < began:
+        return Span(before[-1], wrong, before[-1].index)
+    # Operations that overlap may have taken effect in either order, at any time since they began: neither shows a correct state.
+    return Span(None, wrong, min(began, _find_invocation(before[-1], ops)))
+
+
+def _find_invocation(done: Op, ops: Sequence[Op]) -> int:
+    """Return the position of a completion's invocation if it is among these ops, else the completion's own."""
+    return max((op.index for op in ops if (op.type, op.process) == (INVOKE, done.process) and op.index <= done.index), default=done.index)
+
+
+def _find_proving_op(anomaly: Anomaly, history: History) -> int:
+    """Return the position at which an anomaly is established. A search also quotes later ops, which were still pending then."""
+    stuck = anomaly.witness.get("stuck")
+    if isinstance(stuck, int) and stuck in anomaly.ops:
+        process = history.ops[stuck].process
+        return min((index for index in anomaly.ops if index > stuck and history.ops[index].process == process), default=max(anomaly.ops))
+    return max(anomaly.ops)

@@ -1,0 +1,40 @@
+"""Finds the failovers of a run in the observations of its primaries.
+
+Each event `primary-changed` lists all nodes that claimed to be primary at that time. Most of them are not failovers: the first observation,
+an old primary that steps down late or wakes up after a pause, or the primary of one shard that is down for a while.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+
+
+def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[FaultInterval]) -> list[int]:
+    """Return, for each failover, when the new primary was first seen (ns since the start of the run)."""
+    observations = [(event.get("time", 0), set(event["primaries"])) for event in events if event.get("event") == "primary-changed"]
+    if not observations:
+        return []
+    # A sharded system has several primaries: as many as were last seen before the first fault.
+    first_fault = min((interval.start for interval in intervals), default=observations[-1][0] + 1)
+    usual = len(next((seen for time, seen in reversed(observations) if time < first_fault), observations[0][1]))
+    # `settled` is the accepted set of primaries. `contested_since` is when an additional node began to claim the role.
+    settled, contested_since, found = observations[0][1], None, []
+    for time, seen in observations[1:]:
+        if seen <= settled:
+            contested_since = None
+        elif not seen >= settled:  # a new primary, and an old one is gone
+            found.append(time if contested_since is None else contested_since)
+            settled, contested_since = seen, None
+        elif len(seen) <= usual:  # one more shard has its primary
+            settled, contested_since = seen, None
+        elif contested_since is None:  # one primary too many: it is not yet clear which stays
+            contested_since = time
+    # The old and the new primary both still claim the role at the end. That is a failover if a fault had hit the old one.
+    if contested_since is not None and any(
+        each.in_place and each.start <= contested_since and get_affected_nodes(each.value) & settled for each in intervals
+    ):
+        found.append(contested_since)
+    return found

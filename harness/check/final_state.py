@@ -1,0 +1,111 @@
+"""Describes the state of acknowledged data at the end of a run: lost, missing on some nodes, or only seen late.
+
+"lost-write ×6128" could mean lost data, a replica that is still catching up, or a slightly stale read. Checkers count these separately
+(`AtEnd`), from the last final read of each node, and headlines and reports use the sentences made here. Nodes without a final read are
+pointed out, since they may have the missing data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from splitbrain.harness.core.registry import collect_declarations
+from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.core.util.formatting import format_percent
+
+ON_NO_NODE, ON_SOME_NODES = "on-no-node", "on-some-nodes"  # kinds of `lost-write`
+
+
+# Nouns for counted things: (singular, plural), and for overwritten things a phrase for the latest version. Checkers may declare more.
+THINGS: dict[str, tuple[str, ...]] = {
+    "adds": ("acknowledged add", "acknowledged adds"),
+    "appends": ("acknowledged append", "acknowledged appends"),
+    "enqueues": ("acknowledged element", "acknowledged elements"),
+    "keys": ("key", "keys", "the latest acknowledged write"),
+}
+COUNTER_AMOUNT, ENQUEUES = "amount", "enqueues"  # values of `AtEnd.of`: a counter's sum; the elements put into a queue
+
+
+def _get_nouns(of: str) -> tuple[str, ...]:
+    """Return (singular, plural) for a counted thing, followed by the phrase for its latest version if it has one."""
+    more = (things[of] for things in collect_declarations("checkers", "THINGS").values() if of in things)
+    return THINGS.get(of) or next(more, (of, of))
+
+
+def describe_losses(found: Sequence[AtEnd], limit_s: float | None = None, *, late: bool = True) -> list[str]:
+    """Describe the problems in short sentences, worst first: lost data, data missing on some nodes, data that appeared late.
+
+    `limit_s` is how long the final reads waited in vain for lagging nodes, if they did. `late` is False if stale reads are allowed.
+    """
+    gone = [_describe_lost(counts) for counts in found if counts.on_no_node]
+    partly = [_describe_partly_missing(counts, limit_s) for counts in found if counts.on_some_nodes]
+    return [*gone, *partly, *(_describe_late(counts) for counts in found if late and counts.late_reads)]
+
+
+def describe_complete_data(found: Sequence[AtEnd]) -> list[str]:
+    """Describe, in short sentences, the data that was complete at the end."""
+    sentences = []
+    for counts in found:
+        if counts.acknowledged and counts.nodes and not counts.on_no_node + counts.on_some_nodes:
+            who = f"all nodes that could be read ({', '.join(counts.nodes)}) show" if counts.unread else "every node shows"
+            who = "every final read shows" if all(node.startswith("process ") for node in counts.nodes) else who
+            sentences.append(f"{who} {_format_all(counts)} at the end")
+    return sentences
+
+
+def _format_all(counts: AtEnd) -> str:
+    if counts.of == COUNTER_AMOUNT:
+        return f"at least the {counts.acknowledged:,} that were acknowledged"
+    thing, things, *latest = _get_nouns(counts.of)
+    what = f"all {counts.acknowledged:,} {things}" if counts.acknowledged > 1 else f"the one {thing}"
+    return f"{latest[0]} of {what}" if latest else what
+
+
+def _format_subject(counts: AtEnd, number: int, *, more: bool) -> str:
+    """Format a sentence's subject: `12 of 481 acknowledged adds are`, or with `more`, `12 more are`.
+
+    For overwritten things: `the latest acknowledged write of 3 of 64 keys is`, or `that of 3 more is`.
+    """
+    thing, things, *latest = _get_nouns(counts.of)
+    what = f"{number:,} more" if more else f"{number:,} of {counts.acknowledged:,} {thing if counts.acknowledged == 1 else things}"
+    if latest:
+        return f"{'that' if more else latest[0]} of {what} is"
+    if not more and 100 <= counts.acknowledged != number:
+        what += f" ({format_percent(number, counts.acknowledged)})"
+    return f"{what} {'is' if number == 1 else 'are'}"
+
+
+def _describe_lost(counts: AtEnd) -> str:
+    if counts.of == COUNTER_AMOUNT:
+        return f"every node counts at least {counts.on_no_node:,} too few of {counts.acknowledged:,} that were acknowledged"
+    if counts.of == ENQUEUES:
+        return f"{counts.on_no_node:,} of {counts.acknowledged:,} {THINGS[ENQUEUES][counts.acknowledged > 1]} never came out"
+    subject = _format_subject(counts, counts.on_no_node, more=False)
+    if not counts.nodes:
+        return f"{subject} in no later read"
+    return (
+        f"{subject} on no node" if not counts.unread else f"{subject} on none of the nodes that could be read ({', '.join(counts.nodes)})"
+    )
+
+
+def _describe_partly_missing(counts: AtEnd, limit_s: float | None) -> str:
+    after = f" after {limit_s:g} s" if limit_s else ""
+    by_node = ", ".join(f"{node} lacks {number:,}" for node, number in counts.not_on.items())
+    if counts.of == COUNTER_AMOUNT:
+        shortfalls = ", ".join(f"{node} at least {number + counts.on_no_node:,}" for node, number in counts.not_on.items())
+        return f"nodes count differently: {shortfalls} too few{after}"
+    alike = all(number == counts.on_some_nodes for number in counts.not_on.values())  # each of these nodes lacks all of them
+    where = f"not on {' and '.join(counts.not_on)}" if alike else f"not on all nodes ({by_node})"
+    return f"{_format_subject(counts, counts.on_some_nodes, more=bool(counts.on_no_node))} {where}{after}"
+
+
+def _describe_late(counts: AtEnd) -> str:
+    of = f" of {counts.reads:,}" if counts.reads else ""
+    part = f" ({format_percent(counts.late_reads, counts.reads)})" if counts.reads >= 100 else ""
+    reads = f"{counts.late_reads:,}{of} read{'s' if counts.late_reads > 1 or of else ''}{part} {'was' if counts.late_reads == 1 else 'were'} out of date"
+    return reads if counts.late_s is None else f"{reads}, by {'' if counts.late_reads == 1 else 'up to '}{format_age(counts.late_s)}"
+
+
+def format_age(seconds: float) -> str:
+    """Format a duration: `0.1 s`, `3 ms`."""
+    return f"{seconds:.1f} s" if seconds >= 0.1 else f"{max(1, round(seconds * 1000))} ms"

@@ -1,0 +1,50 @@
+"""Records and describes how long the final reads waited for lagging replicas, and how the wait ended.
+
+"not on n3" is more serious after half a minute than after a second, so the verdict must say how long it waited.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+IN_SYNC, STANDSTILL, LIMIT = "in-sync", "standstill", "limit"
+MIN_REPORTED_WAIT_S = 1.0  # shorter waits are not mentioned
+
+
+class FinalWaitResult(msgspec.Struct):
+    """The event `final-reads`, and the block `final_reads` of results.json.
+
+    how     how lag was detected: "in_sync" (the target reported it), "replicas" (their dumps were compared), "reads" (they were repeated)
+    ended   "in-sync", "standstill" (nodes still differed, and nothing changed any more), or "limit"
+    behind  node -> what it still lacked when last asked; if the wait ended in sync, the nodes that it waited for
+    """
+
+    how: str
+    waited_s: float
+    limit_s: float
+    ended: str
+    behind: dict[str, str] = {}
+
+
+def get_expired_limit_s(told: Mapping[str, Any]) -> float | None:
+    """Return the time limit if the wait ran into it, else None."""
+    return float(told["limit_s"]) if told and told["ended"] == LIMIT else None
+
+
+def describe_final_wait(told: Mapping[str, Any]) -> list[str]:
+    """Describe the wait for the report. Return [] if there was none, or only a short one."""
+    if not told or (told["ended"] != LIMIT and told["waited_s"] < MIN_REPORTED_WAIT_S):
+        return []
+    waited, behind = f"{told['waited_s']:.1f} s", "; ".join(f"{node}: {why}" for node, why in told["behind"].items())
+    limit = f"{told['limit_s']:g} s, the limit (--final-wait)"
+    if told["how"] == "reads":
+        until = {IN_SYNC: f"{waited}, until all nodes agreed", STANDSTILL: f"{waited}; nodes still differed, and nothing changed any more"}
+        return [f"final reads were repeated for {until.get(told['ended'], f'{limit}; nodes still differed')}"]
+    if told["ended"] == IN_SYNC:
+        return [f"final reads waited {waited} for replicas that were behind" + (f" ({behind})" if behind else "")]
+    if told["ended"] == STANDSTILL:
+        return [f"final reads after {waited}: replicas still differed, and nothing moved any more"]
+    return [f"final reads after {limit}; still behind: {behind or 'replicas differed, and were coming closer'}"]

@@ -1,0 +1,108 @@
+"""Infers a file's model, the value for `--as`, from its operations.
+
+For most histories the operation names identify the model, so users need not give it. Each checker declares how its histories are recognised
+(`Model`). If two models share their names and the values do not tell them apart, nothing is guessed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Any
+
+from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.keys import strip_key
+from splitbrain.harness.history.jepsen.maelstrom import translate_ops
+from splitbrain.harness.history.seen import SAMPLE_OPS, Seen, is_read_txn
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.core.op import Op
+
+READ_NAMES = frozenset({"read", "get"})
+COMMON_NAMES = frozenset({"read", "write", "cas", "get", "put", "append", "txn", "remove"})  # shared by objects and databases of every kind
+
+
+def normalize_op_names(history: History) -> None:
+    """Normalize READ, Read and :read to read, for operation names that some model has. Translate Maelstrom's operations."""
+    if not isinstance(history.ops, list):
+        if history.columns is not None and "broadcast" in history.columns.fs:  # it has columns only if every read was nil
+            history.ops, history.columns = list(history.ops), None
+            translate_ops(history)
+        return  # names in columns are already lower-case
+    known = COMMON_NAMES.union(*(model.own | model.words for model in known_models().values()))
+    fs = {op.f for op in history.ops if op.f not in known}
+    normalized = {f: word for f in fs if (word := f.strip().lstrip(":").lower()) in known}
+    for op in history.ops if normalized else ():
+        op.f = normalized.get(op.f, op.f) if op.is_client else op.f
+    if any(op.f in ("broadcast", "echo") for op in history.ops[:SAMPLE_OPS]):
+        translate_ops(history)
+
+
+def infer_model(history: History) -> str:
+    """Return the model as a value for `--as`, or "" if it is not certain."""
+    if isinstance(model_name := history.header.get("model"), str):
+        return model_name
+    if history.txns is not None and (name := _match_model(Seen(history, 100))):  # decoding more transactions would be slow
+        return name
+    if get_session_columns(history) is not None:  # its first transaction may write a million initial values
+        seen = Seen(History(history.ops[2:102], history.header))
+        if seen.micro_op and (name := _match_model(seen)):
+            return name
+    return _match_model(Seen(history, SAMPLE_OPS))
+
+
+def _match_model(seen: Seen) -> str:
+    """Return the model identified by a unique operation name, else by the values, else by all names together; or ""."""
+    models = known_models()
+    by_own_name = [name for name, model in models.items() if seen.fs & model.own]
+    if sure := next((name for name in by_own_name if not models[name].words), ""):
+        return sure
+    if fitting := next((name for name, model in models.items() if model.fits is not None and model.fits(seen)), ""):
+        return fitting
+    possible = list_possible_models(seen.fs)
+    if sure := next((name for name in by_own_name if name in possible), ""):
+        return sure
+    if len(possible) == 1:
+        return "" if models[possible[0]].never_guessed else possible[0]
+    if possible or "txn" in seen.fs:  # transactions are recognised only by their micro-ops
+        return ""
+    return next(iter(by_own_name), "")  # its checker will report the operation that it does not know
+
+
+def list_possible_models(fs: Collection[str]) -> list[str]:
+    """Return the models whose declared operation names (`words`) include all of these."""
+    return [name for name, model in known_models().items() if fs and model.words.issuperset(fs)]
+
+
+def explain_read_only_history(history: History, model: str) -> str:
+    """Return why a history of only reads cannot be checked, or "" if it can or has other operations.
+
+    Without a write, nothing says what an object held at first, unless reads are compared with each other (as a bank's are).
+    """
+    compared = model in (models := known_models()) and models[model].reads_alone
+    if compared or history.by_sessions or "model" in history.header or not all(map(_is_read_only, history.ops[:100])):
+        return ""
+    if not (_columns_have_only_reads(history) if history.columns is not None or history.txns is not None else all(map(_is_read_only, history.ops))):
+        return ""
+    found = next((op for op in history.ops if op.is_client and op.type == "ok" and _has_data(op.value)), None)
+    if found is None:
+        return "" if model else "there are only reads, and none found anything"
+    model_name = f"--as {model}" if model else "--as MODEL"
+    what = f"there are only reads, so the value that #{found.index} found may have been there before"
+    return f"{what}; to assume an empty initial state: {model_name}"
+
+
+def _columns_have_only_reads(history: History) -> bool:
+    if history.columns is not None:
+        return set(history.columns.fs) <= READ_NAMES
+    return history.txns is not None and not history.txns.f.any()  # 0 is a read
+
+
+def _is_read_only(op: Op) -> bool:
+    return not op.is_client or op.f in READ_NAMES or (op.f in ("txn", "") and (op.value is None or is_read_txn(op.value)))
+
+
+def _has_data(value: Any) -> bool:
+    """Return whether a read's result has anything other than nulls."""
+    if is_read_txn(value):
+        return any(mop[2] not in (None, []) for mop in value)
+    return strip_key(value, False) not in (None, [], {})

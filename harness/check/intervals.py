@@ -1,0 +1,169 @@
+"""Faults as time intervals: which was active when, on which nodes, and whether it affected the system's traffic (was *exercised*).
+
+Coverage, explanations and the report all use these. They are derived from the nemesis's ops. An injection has `f: <kind>` and completes ok
+if it was verified. It ends with an op `f: "heal"` whose value is {"of": the index of the injection's invocation} or {"of": "all"}. The
+heal's completion says whether it was exercised.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.core.op import INFO, OK
+
+DISPLAY_NAMES = {"clients": "broken connection"}  # for faults whose name does not fit into a phrase
+
+
+class FaultInterval(NamedTuple):
+    """One injection. Times are in ns since the start of the run. `end` and `last` are None if nothing ended it.
+
+    in_place  the fault was verified to be in effect
+    over      it began and ended within its own op, as a restart does
+    certain   when it was certainly in effect: from its completion until its heal began. If it is `over`: the times of its op, between
+              which it was in effect at some moment
+    """
+
+    kind: str
+    invoked: int  # op index of the injection's invocation, which identifies it
+    start: int
+    end: int | None
+    first: int  # op index from which it was (or may have been) in effect
+    last: int | None  # op index of its heal's completion
+    in_place: bool
+    exercised: bool
+    skipped: bool  # nothing was done; the completion says why
+    value: Any
+    why: str
+    certain: tuple[int, int | None] = (0, 0)
+    over: bool = False
+
+    @property
+    def evidence(self) -> dict[str, Any]:
+        """The evidence that the injection recorded."""
+        return _get_evidence(self.value)
+
+    def text(self) -> str:
+        """Format the kind, the affected nodes and the times."""
+        until = f"to {self.end / 1e9:.1f} s" if self.end is not None else "to the end"
+        return f"{self.kind} {describe_value(self.value)} from {self.start / 1e9:.1f} s {until}".replace("  ", " ")
+
+
+def format_fault_phrase(fault: FaultInterval) -> str:
+    """Format a fault as a phrase: `partition between n1 and n2, n3 (4.1 to 6.8 s)`, `kill of n2 (from 3.0 s on)`."""
+    start, until = f"{fault.start / 1e9:.1f}", f"{fault.end / 1e9:.1f} s" if fault.end is not None else ""
+    when = f"{start} to {until}" if until else f"from {start} s on"
+    where = _format_partition(fault.value) or describe_value(fault.value)
+    return f"{DISPLAY_NAMES.get(fault.kind, fault.kind)} {where} ({when})".replace("  ", " ")
+
+
+def _format_partition(value: Any) -> str:
+    """Format blocked links as `between n1 and n2, n3` or, if one-way, `from n1 to n2, n3`. Return "" if they form no two sides."""
+    pairs = value.get("pairs") if isinstance(value, dict) else None
+    blocked = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
+    if not blocked:
+        return ""
+    first = min(blocked)[0]
+    far = {to for source, to in blocked if source == first}
+    near = {source for source, to in blocked if to in far}
+    one_way = {(source, to) for source in near for to in far}
+    if near & far or blocked not in (one_way, one_way | {(to, source) for source, to in one_way}):
+        return ""
+    if len(blocked) == len(one_way):
+        return f"from {', '.join(sorted(near))} to {', '.join(sorted(far))}"
+    smaller, larger = sorted((sorted(near), sorted(far)), key=len)
+    return f"between {', '.join(smaller)} and {', '.join(larger)}"
+
+
+def describe_value(value: Any) -> str:
+    """Format the nodes or links that a fault affected, given its completion's value."""
+    if not isinstance(value, dict):
+        return ""
+    params = value.get("params") or {}
+    parts = [str(value["name"])] if params.get("run") and value.get("name") else []  # a command's name says more than "command"
+    if shape := params.get("shape"):
+        parts.append(f"({shape})")
+    if pairs := value.get("pairs"):
+        shown = [f"{pair[0]}→{pair[1]}" if not isinstance(pair, dict) else f"{pair['src']}→{pair['dst']}" for pair in pairs]
+        parts.append(", ".join(shown[:6]) + (f" and {len(shown) - 6} more" if len(shown) > 6 else ""))
+    elif nodes := value.get("nodes"):
+        parts.append("of " + ", ".join(nodes))
+    return " ".join(parts)
+
+
+def get_affected_nodes(value: Any) -> frozenset[str]:
+    """Return the nodes that a fault affected, given its completion's value. For links, these are the nodes at both ends."""
+    if not isinstance(value, dict):
+        return frozenset()
+    pairs = [(pair["src"], pair["dst"]) if isinstance(pair, dict) else pair for pair in value.get("pairs") or ()]
+    left_out = _get_evidence(value).get("left_out") or ()
+    return frozenset(node for pair in pairs for node in pair) or frozenset(value.get("nodes") or ()).difference(left_out)
+
+
+def fault_intervals(history: History) -> list[FaultInterval]:
+    """Return all injections of a run, in order of invocation."""
+    injections: list[Call] = []
+    heals: dict[Any, list[Call]] = {"all": []}  # by the injection that they end, in order
+    for call in history.calls(nemesis=True):
+        if call.invoke.f != "heal":
+            injections.append(call)
+        elif isinstance(call.invoke.value, dict) and isinstance(of := call.invoke.value.get("of"), int | str):
+            heals.setdefault(of, []).append(call)
+    return [_make_interval(injection, _find_heal(injection, heals)) for injection in injections]
+
+
+def _find_heal(injection: Call, heals: Mapping[Any, Sequence[Call]]) -> Call | None:
+    """Return the injection's first heal with a known outcome, or else its first heal, or None."""
+    at = injection.invoke.index
+    later = heals["all"][bisect_right(heals["all"], at, key=_get_invoke_index) :]
+    own = [heal for heal in heals.get(at, ()) if heal.invoke.index > at]
+    candidates = sorted([*own, *later], key=_get_invoke_index)
+    return next((heal for heal in candidates if heal.outcome != INFO), candidates[0] if candidates else None)
+
+
+def _get_invoke_index(call: Call) -> int:
+    return call.invoke.index
+
+
+def _make_interval(injection: Call, heal: Call | None) -> FaultInterval:
+    done = injection.completion
+    value = done.value if done is not None and done.value is not None else injection.invoke.value
+    healed = heal.completion if heal is not None else None
+    evidence = _get_evidence(healed.value) if healed is not None else {}
+    exercised = bool(evidence.get("exercised"))
+    by_fault_id = evidence.get("tokens")  # a heal of everything has evidence for each fault id
+    if isinstance(by_fault_id, dict):
+        exercised = bool((by_fault_id.get(str(injection.invoke.index)) or {}).get("exercised"))
+    in_place = done is not None and done.type == OK
+    certain = (done.time if done is not None else injection.invoke.time, heal.invoke.time if heal is not None else None)
+    over = in_place and (injection.invoke.f == "restart" or (isinstance(value, dict) and bool(value.get("over"))))
+    if over and done is not None:  # within its own op
+        exercised, healed, certain = bool(_get_evidence(value).get("exercised", True)), done, (injection.invoke.time, done.time)
+    return FaultInterval(
+        kind=injection.invoke.f,
+        invoked=injection.invoke.index,
+        start=injection.invoke.time,
+        end=healed.time if healed is not None else None,
+        first=injection.invoke.index,
+        last=healed.index if healed is not None else None,
+        in_place=in_place,
+        exercised=exercised,
+        skipped=bool(isinstance(value, dict) and value.get("result") == "skipped"),
+        value=value,
+        why=str(done.error or "") if done is not None else "the run ended before it completed",
+        certain=certain,
+        over=over,
+    )
+
+
+def _get_evidence(value: Any) -> dict[str, Any]:
+    if isinstance(value, dict) and isinstance(value.get("evidence"), dict):
+        return value["evidence"]  # type: ignore[no-any-return]
+    return {}
+
+
+def select_active(intervals: Iterable[FaultInterval], first: int, last: int) -> list[FaultInterval]:
+    """Return the verified faults that were active at some moment between two op indices."""
+    return [i for i in intervals if i.in_place and i.first <= last and (i.last is None or i.last >= first)]

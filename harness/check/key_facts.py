@@ -1,0 +1,99 @@
+"""Checks the key facts of a known finding: how much data was lost, and on which node.
+
+An anomaly of the right type may have a different cause than the known one. Its size and location tell them apart. Both come from what a run
+stores: its results, its faults and its changes of primary.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Annotated, Any, Literal, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.core.op import OK
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.core.verdict import AtEnd
+
+Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
+LOCATION_DESCRIPTIONS = {
+    "struck": "a node that a fault struck",
+    "replica": "a node that was not the primary",
+    "all": "every node",
+    "some": "some nodes only",
+}
+
+
+class Facts(msgspec.Struct, forbid_unknown_fields=True):
+    """What a run must show besides the anomaly's type.
+
+    lost  minimum and maximum share of the acknowledged items that are on no node at the end
+    node  where the anomaly must appear. "struck" (hit by a fault) and "replica" describe a node that served a read of the witness, or
+          the node that lost most. "all" and "some" say which nodes lack the lost items.
+    """
+
+    lost: tuple[Share, Share] | None = None
+    node: Literal["", "struck", "replica", "all", "some"] = ""
+
+    def __post_init__(self) -> None:
+        if self.lost is not None and self.lost[0] > self.lost[1]:
+            raise ValueError("lost is [least, most]")
+
+    def describe_mismatch(self, lost: int, of: int, where: Sequence[str]) -> str:
+        """Describe the fact that a run does not match, or return "". The run lost `lost` out of `of` items, at the locations `where`."""
+        if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
+            return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
+        return f"it did not show on {LOCATION_DESCRIPTIONS[self.node]}" if self.node and self.node not in where else ""
+
+
+class AnomalyLocation(NamedTuple):
+    """Where an anomaly appeared: the node ("" if none stands out), and the keys of LOCATION_DESCRIPTIONS that apply."""
+
+    node: str
+    where: list[str]
+
+
+def locate_anomaly(folder: Path, results: Results, finds: Sequence[str]) -> AnomalyLocation:
+    """Locate the first anomaly whose type is in `finds`."""
+    anomaly = next((each for each in results.anomalies if each.type in finds), None)
+    if anomaly is None:
+        return AnomalyLocation("", [])
+    if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
+        node = _find_node_with_most_loss(ends[0])
+        applies = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}
+        return AnomalyLocation(node, [word for word in applies if applies[word]])
+    named = set(anomaly.ops)  # of several reads that contradict each other, any may be the wrong one
+    ops = read_history(folder / "history.jsonl").ops
+    reads = [(op.node, op.time) for op in ops if op.index in named and (op.type, op.f) == (OK, "read") and op.node]
+    events, faulted = read_events(folder / "events.jsonl"), _read_faulted_nodes(folder)
+    nodes = {
+        "replica": [node for node, time in reads if _find_primaries_at(events, time) not in ([], [node])],
+        "struck": [node for node, _ in reads if node in faulted],
+    }
+    return AnomalyLocation(
+        next((node for candidates in nodes.values() for node in candidates), ""), [word for word, candidates in nodes.items() if candidates]
+    )
+
+
+def _find_node_with_most_loss(end: AtEnd) -> str:
+    if not end.on_no_node:
+        return max(end.not_on, key=end.not_on.__getitem__, default="")
+    shrank = next((each.nodes for loss in end.lost for each in loss.shrank), {})
+    return max(shrank, key=lambda node: shrank[node][0] - shrank[node][1], default="")
+
+
+def _read_faulted_nodes(folder: Path) -> set[str]:
+    """Return the nodes that the run's recorded faults were applied to."""
+    path = folder / "schedule.toml"
+    targets = [line.get("target") or [] for line in load_toml(path).get("line", [])] if path.is_file() else []
+    return {node for target in targets for node in ([target] if isinstance(target, str) else target)}
+
+
+def _find_primaries_at(events: Sequence[Mapping[str, Any]], time: int) -> list[str]:
+    """Return the nodes that most recently claimed to be primary at this time."""
+    changes = [event["primaries"] for event in events if event["event"] == "primary-changed" and event["time"] <= time]
+    return list(changes[-1]) if changes else []

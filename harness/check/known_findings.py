@@ -1,0 +1,178 @@
+"""Matches a run to a known finding: the same system and settings, faults of the same kinds, and the same anomalies.
+
+Whoever reads that data was lost asks next what to change. For many settings of real systems that is known and was tried: each finding in
+the track record (track.py) has a control, the same test with a safer setting, which stays valid.
+"""
+
+from __future__ import annotations
+
+import shlex
+import tomllib
+from collections.abc import Collection, Mapping, Sequence
+from itertools import pairwise
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.core.verdict import Known
+
+if TYPE_CHECKING:
+    from splitbrain.harness.check.findings import Finding
+
+TYPES_SPANNING_CAUSE = ("lost-write", "nonlinearizable")  # anomalies whose ops begin before their cause and end after it
+MULTI_NODE_FACTS = ("some", "replica")  # key facts that a single node cannot show
+
+
+def match_known_finding(plan: Plan, results: Results) -> Known | None:
+    """Return the known finding that matches the most settings of this run, or None."""
+    if plan.attach:  # the plan does not have the settings of an attached system
+        return None
+    from splitbrain.harness.check.findings import read_findings  # lazy, since most verdicts are valid
+
+    exercised: set[str] = {kind for kind, facts in (results.coverage.get("faults") or {}).items() if facts["exercised"]}
+    best: tuple[int, Known] | None = None
+    for finding in read_findings(find("findings", "shipped")):
+        risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
+        if not _has_settings(plan, finding) or not set(finding.finds) <= set(results.counts):
+            continue
+        kinds = risky.list_fault_kinds()
+        by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
+        about = finding.about if by_faults else finding.without_faults
+        changed = {name for name, _ in {*risky.options.items()} ^ {*safe.options.items()}}
+        change = {name: safe.options.get(name) or _get_option_default(plan.target, name) for name in sorted(changed)}
+        if about and change and (best is None or len(risky.options) > best[0]):
+            replay = _build_replay_args(finding, change) if _is_same_test(plan, results, finding) else []
+            best = len(risky.options), Known(finding.name, about, change, finding.source, replay, _build_control_args(plan, finding))
+    return best[1] if best is not None else None
+
+
+def _has_settings(plan: Plan, finding: Finding) -> bool:
+    """Return whether the run has the finding's system, workload and settings, and enough nodes for it."""
+    risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
+    if (risky.target, risky.workload or plan.workload) != (plan.target, plan.workload):
+        return False
+    settings = {name: str(value) for name, value in plan.target_options.items()}
+    return (
+        all(settings.get(name) == risky.options.get(name) for name in {*risky.options, *safe.options})
+        and risky.nodes <= plan.nodes
+        and (plan.nodes > 1 or finding.facts.node not in MULTI_NODE_FACTS)
+        and not any(_is_off(plan.workload_options.get(name)) and not _is_off(value) for name, value in risky.load.items())
+    )
+
+
+def _coincides_with_faults(results: Results, types: Collection[str], kinds: Collection[str]) -> bool:
+    """Return whether at least half of the violations arose during faults of these kinds, so that those can be blamed."""
+    staleness = (results.checkers.get("staleness") or {}).get("facts") or {}
+    if "nonlinearizable" in types and (behind := staleness.get("behind")):  # it counts all stale reads, not only the reported ones
+        during = [each["behind"] for name, each in (staleness.get("faults") or {}).items() if name in kinds]
+        return bool(2 * sum(during) >= behind)
+    found = [anomaly for anomaly in results.anomalies if anomaly.type in types and anomaly.type in TYPES_SPANNING_CAUSE]
+    if found:
+        return 2 * sum(any(fault.partition(" ")[0] in kinds for fault in anomaly.faults) for anomaly in found) >= len(found)
+    return results.example is None or 2 * results.example.before <= results.example.of  # other anomalies may show long after their fault
+
+
+def _is_same_test(plan: Plan, results: Results, finding: Finding) -> bool:
+    """Return whether the run is the finding's own test, apart from its seed, length and rate.
+
+    Only then does the control predict the result of a replay. A setting that helps on three nodes or under one schedule may not help on
+    five, under another schedule, or for a stronger model.
+    """
+    risky, steady = RunArguments(finding.risky), RunArguments(f"run {finding.system} {finding.steady}")
+    others = summarize_settings(plan)["options"].keys() - {*risky.options, *steady.options, "T"}
+    return (
+        not others
+        and not results.coverage.get("commands")  # a replay does not run them without a further option
+        and plan.nodes == int(risky.get_value("--nodes") or Plan("").nodes)
+        and (plan.schedule, ",".join(plan.nemesis)) == (risky.get_value("--schedule"), risky.get_value("--nemesis"))
+        and plan.consistency == risky.get_value("--consistency")
+        and {name: str(value) for name, value in plan.workload_options.items()} == risky.load
+    )
+
+
+def _build_replay_args(finding: Finding, change: Mapping[str, str]) -> list[str]:
+    """Return the arguments in which the control differs from the finding's test."""
+    risky, safe = RunArguments(finding.risky), RunArguments(finding.safe)
+    words = [word for name, value in change.items() for word in ("-o", f"{name}={value}")] + shlex.split(finding.steady)
+    for option, value in (("--nodes", safe.get_value("--nodes")), ("--consistency", safe.get_value("--consistency") or finding.held_to)):
+        words += [option, value] if value and value != risky.get_value(option) else []
+    return words
+
+
+def _build_control_args(plan: Plan, finding: Finding) -> list[str]:
+    """Return the control's command line. It uses the local cluster if the run did, since its user may have no Docker."""
+    words = ["run", *finding.words("safe")]
+    if plan.cluster == "local" and "--cluster" in words:
+        at = words.index("--cluster")
+        del words[at : at + 2]
+    return words
+
+
+def _is_off(value: Any) -> bool:
+    """Return whether the value of a workload option turns its operations off."""
+    return str(value).lower() in ("0", "0.0", "false")
+
+
+def _get_option_default(target: str, option: str) -> str:
+    """Return the default of a target's option as text, or "" if it is unknown."""
+    from splitbrain.harness.core.protocols.target import get_declared_options
+    from splitbrain.harness.core.target_loading import load_target_class
+
+    try:
+        declared = get_declared_options(load_target_class(target))
+    except SplitbrainError:  # a file that is no longer there
+        return ""
+    return str(declared[option].default) if option in declared else ""
+
+
+def summarize_settings(plan: Plan) -> dict[str, Any]:
+    """Summarize what a run tested, for its verdict. Options that have their default or come from `env:` are left out."""
+    given = {
+        name: value
+        for name, value in plan.target_options.items()
+        if value not in ("", None) and not str(value).startswith("env:") and str(value) != _get_option_default(plan.target, name)
+    }
+    target, options = Path(plan.target).name, mask_option(given)
+    return {"target": target, "workload": plan.workload, "nodes": plan.nodes, "options": options, "seconds": plan.time_limit}
+
+
+class RunArguments:
+    """The parts of a command line `run TARGET ...` that matter here. `options` holds those of `-o`, and `load` those of `-w`."""
+
+    def __init__(self, line: str) -> None:
+        words = shlex.split(line)
+        pairs = list(pairwise(words))
+        self.target = words[1]
+        self.options = dict(_split_assignment(value) for option, value in pairs if option == "-o")
+        self.load = dict(_split_assignment(value) for option, value in pairs if option == "-w")
+        self._last = dict(pairs)
+        self.workload, self.nodes = self._last.get("--workload", ""), int(self._last.get("--nodes", 1))
+
+    def get_value(self, option: str) -> str:
+        """Return the value of an option, or "" if it is not given."""
+        return self._last.get(option, "")
+
+    def list_fault_kinds(self) -> set[str]:
+        """Return the kinds of fault that the command injects."""
+        kinds = set(filter(None, self._last.get("--nemesis", "").split(",")))
+        if name := self._last.get("--schedule", ""):
+            kinds |= {str(line.get("fault")) for line in _read_schedule_lines(name)}
+        return kinds
+
+
+def _split_assignment(text: str) -> tuple[str, str]:
+    name, _, value = text.partition("=")
+    return name, value
+
+
+def _read_schedule_lines(schedule: str) -> Sequence[Mapping[str, Any]]:
+    try:
+        read = tomllib.loads(Path(find("schedules", "named")(schedule)).read_text())
+    except (SplitbrainError, OSError, tomllib.TOMLDecodeError):
+        return [{"fault": schedule}]  # a kind that no run has exercised, so nothing matches
+    lines: Sequence[Mapping[str, Any]] = read.get("line") or ()
+    return lines

@@ -1,0 +1,103 @@
+"""Selects the nodes' log lines that bear on a finding: discarded data, a new primary, a crash, or a lost member.
+
+"MASTER <-> REPLICA sync: Flushing old data" explains a loss better than a fault's name, but stands among thousands of lines. Lines are
+recognised by the words that databases use for these events. Others are left out, so the absence of a line means nothing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.harness.store.logs import LogLine
+from splitbrain.harness.core.verdict import Wrote
+
+MAX_QUOTE_LENGTH = 85
+_DATA = r"(?:data|entries|messages|transactions|records|writes|changes|commits|oplog|wal|log|journal)"
+_PRIMARY = r"(?:leader|primary|master)"
+EVENT_PATTERNS = tuple(  # by kind of event; both the kinds and their patterns are ordered by relevance
+    tuple(re.compile(words, re.IGNORECASE) for words in kind)
+    for kind in (
+        (  # data was discarded
+            rf"(?:flush|discard|truncat|los|rolling back|rolled back)\w* (?:\S+ ){{0,4}}?(?:old |all |the |its |local )*{_DATA}\b",
+            r"\brollback (?:started|complete|of)|pg_rewind|data (?:loss|lost|is corrupt)|checksum (?:mismatch|error)|corrupted",
+            r"full resync from|resetting (?:stream|raft|cluster|wal)|autoheal: .*(?:restart|los)",
+        ),
+        (  # another primary
+            r"\bmaster mode enabled|transition to primary|promote request|became (?:the )?(?:leader|primary)|\bleading - ",
+            rf"\+switch-master|selected new timeline|new (?:\S+ ){{0,3}}?leader\b|{_PRIMARY} (?:changed|elected)|election won",
+            rf"(?:becoming|elected|promot\w+|acquired) (?:\S+ ){{0,4}}?{_PRIMARY}\b",
+        ),
+        (  # a crash, or a start after one
+            r"\bpanic|\bfatal error|\bfatal:|segmentation fault|\bsig(?:segv|abrt|bus)|core dumped|out of memory|oom-kill",
+            r"assert\w* .*failed|crashed by|terminated by signal|crash recovery|was interrupted; last",
+            r"not (?:been )?(?:properly|cleanly) shut ?down|unclean shutdown",
+        ),
+        (  # a member was lost
+            r"quorum is not active|lost (?:the )?quorum|\bno quorum|network partition|partitioned network|non-primary view",
+            rf"lost (?:the )?(?:{_PRIMARY}|connection (?:to|with))|connection (?:to|with) (?:\S+ )?lost|stepp(?:ed|ing) down|\+[so]down",
+            r"(?:node|member|peer|server|replica|broker|follower)\b .*(?:down|unreachable|inactive|disconnected)\b",
+        ),
+    )
+)
+_STAMP = r"(?:\d{4}[-/.]\d\d[-/.]\d\d[T ,]\d\d:\d\d:\d\d\S*|\d\d \w{3} \d{4} \d\d:\d\d:\d\d\.\d+)"
+_LINE_PREFIX = re.compile(
+    rf"^.{{0,20}}?{_STAMP}[\])]?\s+(?:[.*#-] |\[?(?:[A-Z] \||INFO|WARN(?:ING)?|LOG|ERROR|DEBUG)\b[\]:]*\s*)?"
+)  # its time and level
+PREFILTER_WORDS = (  # each of the patterns needs one of these; most lines have none, and words are found fast
+    "flush", "discard", "truncat", "lost", "losing", "loss", "roll", "rewind", "corrupt", "checksum", "resync", "resetting", "autoheal",
+    "master", "primary", "leader", "leading", "timeline", "election", "promot",
+    "panic", "fatal", "fault", "sigsegv", "sigabrt", "sigbus", "dumped", "memory", "oom", "assert", "crash", "terminated", "interrupted",
+    "shut", "quorum", "partition", "down", "unreachable", "inactive", "disconnected",
+)  # fmt: skip
+
+
+class PatternMatch(NamedTuple):
+    """A match of the pattern EVENT_PATTERNS[kind][words] at position `at` of a line."""
+
+    kind: int
+    words: int
+    at: int
+
+
+def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], most: int) -> list[Wrote]:
+    """Return the best line for each of at most `most` kinds of event, most relevant first. Lines of `nodes` win ties."""
+    best: dict[int, tuple[int, bool, int, str, str]] = {}
+    for line in lines:
+        lower = line.text.lower()
+        if not any(word in lower for word in PREFILTER_WORDS):
+            continue
+        text = _LINE_PREFIX.sub("", _extract_message(line.text)).strip()
+        if (found := _match_patterns(text)) is not None:
+            ranked = (found.words, line.node not in nodes, line.time, line.node, _shorten_around(text, found.at))
+            best[found.kind] = min(ranked, best.get(found.kind, ranked))
+    return [Wrote(node, round(time / 1e9, 1), text) for _, _, time, node, text in (best[kind] for kind in sorted(best)[:most])]
+
+
+def _match_patterns(text: str) -> PatternMatch | None:
+    matches = (
+        PatternMatch(kind, at, match.start()) for kind, each in enumerate(EVENT_PATTERNS) for at, words in enumerate(each) if (match := words.search(text))
+    )
+    return next(matches, None)
+
+
+def _shorten_around(text: str, at: int) -> str:
+    """Shorten a line to the part around position `at`."""
+    if len(text) <= MAX_QUOTE_LENGTH:
+        return text
+    begin = max(0, min(at, len(text) - MAX_QUOTE_LENGTH))
+    return ("…" if begin else "") + text[begin : begin + MAX_QUOTE_LENGTH].strip() + ("…" if begin + MAX_QUOTE_LENGTH < len(text) else "")
+
+
+def _extract_message(text: str) -> str:
+    """Return the message of a JSON log line, or any other line unchanged."""
+    if not text.startswith("{"):
+        return text
+    try:
+        fields = msgspec.json.decode(text, type=dict[str, object])
+    except (msgspec.DecodeError, msgspec.ValidationError):
+        return text
+    return next((message for name in ("msg", "message") if isinstance(message := fields.get(name), str)), text)

@@ -1,0 +1,79 @@
+"""Finds when lost data disappeared: the fewest moments that explain all losses.
+
+"2,042 adds are gone" leaves the cause open. Each lost item was present at one time (during its write, or a read that shows it) and missing
+at a later one. Usually many items share such a gap, and the likely cause lies in it. Times are positions of ops, which are in real-time
+order.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections import Counter
+from collections.abc import Collection, Hashable, Iterable, Mapping
+from typing import NamedTuple
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.verdict import Loss
+
+
+class ReadResult(NamedTuple):
+    """A successful read: the positions of its invocation and completion, and the items that it returned."""
+
+    call: int
+    ret: int
+    items: Collection[Hashable]
+
+
+class Gap(NamedTuple):
+    """A lost item: the position of its acknowledgement, and the positions between which it disappeared (`there`, `missing`)."""
+
+    acknowledged: int
+    there: int
+    missing: int
+
+
+def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResult]) -> list[Gap]:
+    """Return a gap for each lost item that a later read misses.
+
+    `lost` maps each item to the positions of its write's invocation and acknowledgement.
+    """
+    ordered = sorted(reads, key=lambda read: read.call)
+    last: dict[Hashable, ReadResult] = {}
+    wanted = frozenset(lost)
+    for read in sorted(ordered, key=lambda read: read.ret):
+        last.update(dict.fromkeys(wanted.intersection(read.items), read))
+    calls, found = [read.call for read in ordered], []
+    for item, (call, acknowledged) in lost.items():
+        last_present, until = call, acknowledged
+        if item in last and last[item].ret > until:
+            last_present, until = last[item].call, last[item].ret
+        if (after := bisect_right(calls, until)) < len(ordered):
+            found.append(Gap(acknowledged, last_present, ordered[after].ret))
+    return found
+
+
+def group_into_losses(found: Iterable[Gap], history: History) -> list[Loss]:
+    """Group gaps that share a moment into losses, using as few groups as possible. The largest loss comes first."""
+    groups: list[list[Gap]] = []
+    # Greedy interval stabbing: the earliest end is the best moment for all gaps that begin before it.
+    for gap in sorted(found, key=lambda gap: gap.missing):
+        if groups and gap.there < groups[-1][0].missing:
+            groups[-1].append(gap)
+        else:
+            groups.append([gap])
+    return sorted((_make_loss(group, history) for group in groups), key=lambda loss: -loss.count)
+
+
+def _make_loss(group: list[Gap], history: History) -> Loss:
+    acknowledged = sorted(gap.acknowledged for gap in group)
+    last_present, missing = max(gap.there for gap in group), group[0].missing
+    seconds = [round(history.ops[at].time / 1e9, 3) for at in (acknowledged[0], acknowledged[-1], last_present, missing)]
+    by = Counter(node for at in acknowledged if (node := history.ops[at].node))
+    return Loss(
+        len(group),
+        (seconds[0], seconds[1]),
+        (seconds[2], seconds[3]),
+        dict(by.most_common()),
+        [acknowledged[0], acknowledged[-1], last_present, missing],
+        min(gap.there for gap in group) > acknowledged[-1],
+    )

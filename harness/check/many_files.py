@@ -1,0 +1,100 @@
+"""Checks many small files in parallel, with one forked worker per core.
+
+Forking for each checker of each file, as budgets require, takes five times as long as checking a small history. So a worker first runs
+checkers in its own process, and dies if one fails or is slow (budget.py). A second worker then continues with a process per checker. If
+that dies too, the remaining files are checked here. A file's results never depend on other files.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import time
+from collections import deque
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import IO, NoReturn
+
+import msgspec
+
+from splitbrain.harness.core.util.child_process import exit_with_parent
+from splitbrain.harness.compiled.parallel import count_cores
+from splitbrain.harness.check import budget
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.store.results import Results
+
+MIN_PATHS, MAX_FILE_BYTES = 8, 4_000_000  # a large file uses several cores by itself
+MAX_WORKERS = 8
+
+
+def check_paths(paths: Sequence[Path], question: CheckRequest) -> Iterator[tuple[Results, float]]:
+    """Yield the results of each path in order, with the seconds that it took."""
+    if len(paths) < MIN_PATHS or not all(path.is_file() and path.stat().st_size < MAX_FILE_BYTES for path in paths):
+        yield from (_check_timed(path, question) for path in paths)
+        return
+    first = _check_timed(paths[0], question)  # the workers inherit the modules that this loads
+    rest, count = paths[1:], min(count_cores(), MAX_WORKERS)
+    with ExitStack() as stack:
+        workers = [stack.enter_context(closing(_Worker(rest[number::count], question))) for number in range(count)]
+        yield first
+        yield from (workers[at % count].answer() for at in range(len(rest)))
+
+
+class _Worker:
+    """A child process that checks its paths in turn, and is replaced once if it dies."""
+
+    def __init__(self, paths: Sequence[Path], question: CheckRequest) -> None:
+        self.paths, self.question = deque(paths), question
+        self.process: tuple[int, IO[bytes]] | None = None
+        self._start(expendable=True)
+
+    def _start(self, *, expendable: bool) -> None:
+        reading, writing = os.pipe()
+        parent, pid = os.getpid(), os.fork()
+        if pid == 0:
+            os.close(reading)
+            _run_worker(list(self.paths), self.question, writing, expendable, parent)
+        os.close(writing)
+        self.process, self.expendable = (pid, os.fdopen(reading, "rb")), expendable
+
+    def answer(self) -> tuple[Results, float]:
+        """Return the results of the next path, and the seconds that it took."""
+        while self.process is not None:
+            line = self.process[1].readline()
+            if line.endswith(b"\n"):
+                self.paths.popleft()
+                seconds, _, text = line.partition(b" ")
+                return msgspec.json.decode(text, type=Results), float(seconds)
+            self.close()
+            if self.expendable:
+                self._start(expendable=False)
+        return _check_timed(self.paths.popleft(), self.question)
+
+    def close(self) -> None:
+        """Kill the process."""
+        if self.process is not None:
+            (pid, pipe), self.process = self.process, None
+            os.kill(pid, signal.SIGKILL)
+            os.waitpid(pid, 0)
+            pipe.close()
+
+
+def _check_timed(path: Path, question: CheckRequest) -> tuple[Results, float]:
+    start = time.monotonic()
+    return check_path(path, question), time.monotonic() - start
+
+
+def _run_worker(paths: Sequence[Path], question: CheckRequest, writing: int, expendable: bool, parent: int) -> NoReturn:
+    """In the child: check the paths, and write one line of results for each."""
+    try:
+        exit_with_parent(parent)
+        budget.expendable = expendable
+        with os.fdopen(writing, "wb") as pipe:
+            for path in paths:
+                results, seconds = _check_timed(path, question)
+                pipe.write(b"%f %s\n" % (seconds, results.to_json()))
+                pipe.flush()
+    finally:
+        os._exit(0)

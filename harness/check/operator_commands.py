@@ -1,0 +1,50 @@
+"""Lists the operator commands of a run: what was run where, and how it ended.
+
+Each command counts separately: "promote the standby" has not been tested just because another command succeeded. The data comes from the
+nemesis ops of the fault `command`, whose evidence has each node's exit code and output.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.check.intervals import FaultInterval
+
+COMMAND = "command"
+
+
+def list_commands(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
+    """Return a dict for each command.
+
+    Its keys are line (of the schedule, from 1), name, at_s, run, where, leaves, ok, why, and nodes (node -> exit code and output).
+    """
+    found = []
+    for interval in intervals:
+        if interval.kind == COMMAND and isinstance(interval.value, Mapping):
+            params, nodes = interval.value.get("params") or {}, interval.evidence.get("nodes") or {}
+            found.append(
+                {
+                    "line": int(interval.value.get("line", 0)) + 1,
+                    "name": str(interval.value.get("name", "")),
+                    "at_s": round(interval.start / 1e9, 1),
+                    **{key: str(params.get(key, "")) for key in ("run", "where", "leaves")},
+                    "ok": interval.in_place,
+                    "why": interval.why,
+                    "nodes": {node: {key: end.get(key) for key in ("code", "out", "err")} for node, end in nodes.items()},
+                }
+            )
+    return found
+
+
+def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield a reason for each command that was not tested: it never succeeded, or never began (`idle` has those events)."""
+    done = {command["line"] for command in commands if command["ok"]}
+    for command in {command["line"]: command for command in commands if command["line"] not in done}.values():
+        yield f"{format_command_name(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"
+    yield from (f"{event.get('says')}: the run did not test it" for event in idle if event.get("fault") == COMMAND)
+
+
+def format_command_name(command: Mapping[str, Any]) -> str:
+    """Name a command by its name, or else by its schedule line."""
+    return f"the command {command['name']}" if command["name"] else f"the command of line {command['line']}"

@@ -1,0 +1,50 @@
+"""Lets a witness verifier reuse the operations that a checker has parsed from a history.
+
+A checker and its verifier share the parser and nothing else. Parsing a large history again for each of eight witnesses would take longer
+than the check. Callers must not modify what a parser returns. Nothing is cached outside `use_parse_cache`.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Any, ParamSpec, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+ParseCache = list[tuple[object, tuple[Any, ...], Any]]  # reader, its arguments, its result
+_current: ContextVar[tuple[ParseCache, bool] | None] = ContextVar("readings, and whether they are reused", default=None)
+
+
+def cached_parser(reader: Callable[P, T]) -> Callable[P, T]:
+    """Cache a pure function of a history and options. Histories are compared by identity, and options by value."""
+
+    @functools.wraps(reader)
+    def read(*arguments: P.args, **named: P.kwargs) -> T:
+        current = _current.get()
+        if current is None or named:
+            return reader(*arguments, **named)
+        readings, reuse = current
+        for at, (other, given, result) in enumerate(readings):
+            if other is reader and given == arguments:
+                if reuse:
+                    return result  # type: ignore[no-any-return]
+                del readings[at]
+                break
+        result = reader(*arguments, **named)
+        readings.append((reader, arguments, result))
+        return result
+
+    return read
+
+
+@contextmanager
+def use_parse_cache(readings: ParseCache, *, reuse: bool = False) -> Iterator[None]:
+    """Store the results of cached parsers in `readings`. They are returned again only with `reuse`, so a checker always parses."""
+    token = _current.set((readings, reuse))
+    try:
+        yield
+    finally:
+        _current.reset(token)

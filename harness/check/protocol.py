@@ -1,0 +1,141 @@
+"""The checker protocol: a pure function from a history to a verdict.
+
+A checker uses no I/O, clock or cluster, so the same history always gets the same verdict. Workloads and stored runs refer to checkers by
+name and options.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache
+from typing import Any, ClassVar, NamedTuple, Protocol
+
+import msgspec
+
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.seen import Seen
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.verdict import Verdict
+
+
+class Otherwise(NamedTuple):
+    """An alternative to an assumption that a finding may depend on: the `options` that select it, and an explanation (`says`)."""
+
+    options: Mapping[str, Any]
+    says: str
+
+
+class Model(msgspec.Struct):
+    """A kind of history, as named by `--as`: its default consistency model, its checkers, and how it is recognised.
+
+    A checker's module declares its models by name:
+
+        MODELS = {"queue": Model("linearizable", [CheckerSpec("queue")], own=frozenset({"enqueue"}))}
+
+    by_sessions    the default consistency model if only the order within each session is known; "" means `consistency`
+    of_sessions    the checkers of such a history; empty means `checkers`
+    own            operation names (`f`) unique to this model: one identifies it, provided all other names are among `words`
+    words          all operation names that it allows; empty allows any
+    reads          read-only operations besides read and get: a history with only these and no results shows nothing
+    fits           a test on the values of a history, for when the names are not enough to recognise it
+    never_guessed  the model must be named explicitly, since its operations do not hold all that its checker needs
+    reads_alone    reads are compared with each other, so they can show an anomaly without any write
+    takes_models   its checkers also accept a user's model of an object, as their option `model`
+    """
+
+    consistency: str
+    checkers: list[CheckerSpec]
+    by_sessions: str = ""
+    of_sessions: list[CheckerSpec] = []
+    own: frozenset[str] = frozenset()
+    words: frozenset[str] = frozenset()
+    reads: frozenset[str] = frozenset()
+    fits: Callable[[Seen], bool] | None = None
+    never_guessed: bool = False
+    reads_alone: bool = False
+    takes_models: bool = False
+
+    def specs(self, by_sessions: bool, expected: str) -> list[CheckerSpec]:
+        """Return the checkers for a history that is expected to satisfy the consistency model `expected`.
+
+        If there are several, those whose class has a `decides(expected)` that returns False are left out, unless that leaves none.
+        """
+        specs = self.of_sessions if by_sessions and self.of_sessions else self.checkers
+        deciding = [spec for spec in specs if getattr(find("checkers", spec.name), "decides", lambda _: True)(expected)]
+        return (deciding or specs) if len(specs) > 1 else specs
+
+
+@cache
+def known_models() -> dict[str, Model]:
+    """Return all registered models by their names for `--as`."""
+    models: dict[str, Model] = {}
+    for name in list_registered("models"):
+        models.update(find("models", name))
+    return models
+
+
+class Phase(msgspec.Struct):
+    """One phase of a run: healthy, fault, heal, settle or final. Times are in ns since the start of the run."""
+
+    name: str
+    start: int
+    end: int
+
+
+class CheckContext(msgspec.Struct):
+    """What a checker knows beyond the history. For a file without a run, all fields but `expected` are empty.
+
+    expected  the promised consistency model (a name in elle_models.tsv)
+    nodes     the names of the nodes that clients talk to
+    phases    the run's phases in order
+    requires  the minimum numbers of successes that the workload declared
+    faults    the requested kinds of fault: {"partition": {"possible": True, "why": ""}}
+    events    the run's events (events.jsonl), in order
+    is_run    False for a file given to `check`
+    logs      node -> file -> lines; each file is read on access
+    """
+
+    expected: str = ""
+    nodes: list[str] = []
+    phases: list[Phase] = []
+    requires: list[Require] = []
+    faults: dict[str, dict[str, Any]] = {}
+    events: list[dict[str, Any]] = []
+    is_run: bool = False
+    require_faults: bool = False
+    logs: Mapping[str, Mapping[str, Sequence[str]]] = {}
+
+    @property
+    def unfinished(self) -> bool:
+        """True for a run that is still going or was killed. It has no final reads, so missing data may only be late."""
+        return self.is_run and not any(phase.name == "final" for phase in self.phases)
+
+
+class Checker(Protocol):
+    """A checker: it is constructed from JSON options and gives a verdict on a history.
+
+    The module that registers it may declare the following, which is read without loading the class:
+
+    MODELS  its models: name for `--as` -> Model
+    RUNS    the runs that it checks in addition to the workload's checkers: "load" (with clients) or "directed" (step by step)
+    REPORT  formats its statistics: REPORT(facts, in_full) -> lines; in_full if it was requested by name, and on a run's page
+    THINGS  nouns for what it counts at the end of a run: AtEnd.of -> (singular, plural)
+    MEANS   its anomalies in plain words: type -> a lower-case sentence, "an order appeared that nobody had made"
+
+    Attributes of the class:
+
+    name          a stable name, its key in results.json
+    options       the constructor keywords that users may set with `-o name=value`: name -> one line of help
+    otherwise     if the verdict rests on assumptions: otherwise(history, verdict) yields an `Otherwise` for each one in doubt
+    demands       the options that require more than the promised model
+    shrinks_like  the name of a checker whose histories are shrunk in the same way, for `explain --minimize`
+    """
+
+    name: ClassVar[str]
+
+    def __init__(self, **options: Any) -> None: ...
+
+    def check(self, history: History, context: CheckContext) -> Verdict:
+        """Return the verdict on a history. If this raises, the verdict is `unknown`, with the exception as the reason."""
+        ...

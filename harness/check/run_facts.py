@@ -1,0 +1,96 @@
+"""Adds facts from a run's events to its results: an early end, several primaries at once, warnings, and leftovers.
+
+`run`, `check` and `show` must report the same facts, even for a run whose results.json is older than these fields. So they are derived from
+the events alone. Nothing here changes a verdict.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.check.run_failures import CRASHED, HOOK_FAILED
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.core.verdict import Primaries
+
+Events = Sequence[Mapping[str, Any]]
+ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted
+MAX_POLL_GAP_S = 2.0  # a longer gap between two observations of a primary is more than a polling interval
+
+
+def add_run_facts(results: Results, events: Events, folder: Path) -> None:
+    """Fill `cut_short`, `several_primaries`, `warnings` and `left_behind`."""
+    results.cut_short = _describe_early_end(events, folder)
+    results.several_primaries = find_several_primaries(events)
+    results.left_behind = _collect_messages(events, "left-behind") or _collect_messages(events, "not-removed")
+    failures = _collect_messages([event for event in events if not event.get("cut_short")], CRASHED, HOOK_FAILED)
+    figures = [event for event in events if event["event"] == "figures" and event["figures"].get("warning")]
+    results.warnings = [*failures, *(f"{event['node']} {event['figures']['warning']}" for event in figures)]
+    if results.valid is False:  # the user chose options for which the manual documents weaker reads
+        results.warnings += _collect_messages(events, "waived")
+
+
+def _collect_messages(events: Events, *kinds: str) -> list[str]:
+    return list(dict.fromkeys(" ".join(str(event.get("says", "")).split()) for event in events if event["event"] in kinds))
+
+
+def _describe_early_end(events: Events, folder: Path) -> str:
+    """Return why and when the run ended early, or "" if it ran to its end."""
+    phases = [event["phase"] for event in events if event["event"] == "phase"]
+    reasons = []
+    for event in events:
+        at = f"at {event['time'] / 1e9:.1f} s"
+        if event["event"] == "interrupted":
+            reasons.append(f"interrupted {at}")
+        elif event["event"] == "lost" or (event["event"] == CRASHED and event.get("cut_short")):
+            reasons.append(f"{at}: {event.get('says')}")
+    if phases and "final" not in phases:
+        last = next((phase for phase in reversed(phases) if phase not in ("down", "end")), phases[-1])
+        why = "" if reasons else _read_error(folder)
+        reasons.append(f"the record stops in phase `{last}`, before the final reads" + (f": {why}" if why else ""))
+    elif phases and "end" not in phases and not reasons:
+        reasons.append(f"the record stops in phase `{phases[-1]}`")
+    elif not reasons and (why := _read_error(folder)):
+        reasons.append(why)
+    return "; ".join(reasons)
+
+
+def _read_error(folder: Path) -> str:
+    """Return the first line of the error that ended the run, if it could be stored."""
+    path = folder / ERROR_FILE
+    if path.is_symlink() or not path.is_file():
+        return ""
+    try:
+        with path.open("rb") as file:
+            return file.readline(MAX_ERROR_BYTES).decode(errors="replace").strip().rstrip(".")
+    except OSError:
+        return ""
+
+
+def find_several_primaries(events: Events) -> list[Primaries]:
+    """Return the periods in which more nodes than usual claimed to be primary.
+
+    A sharded system has several primaries by design, so the usual number is the one that the run began with.
+    """
+    changes = [event for event in events if event["event"] == "primary-changed"]
+    if not changes:
+        return []
+    faults_at = next((event["time"] for event in events if event["event"] == "phase" and event["phase"] == "fault"), 0)
+    healthy = [event for event in changes if event["time"] <= faults_at] or changes[:1]
+    usual = len(healthy[0]["primaries"])
+    if usual > 1:  # the first poll may have missed a shard
+        usual = max(len(event["primaries"]) for event in healthy)
+    found = []
+    for event, following in zip(changes, [*changes[1:], None], strict=True):
+        if len(event["primaries"]) > max(usual, 1):
+            found.append(Primaries(list(event["primaries"]), round(event["time"] / 1e9, 1), _get_end_s(following), usual))
+    return found
+
+
+def _get_end_s(following: Mapping[str, Any] | None) -> float | None:
+    """Return when the next state was first seen or, after a time without any primary, when the previous one was last seen."""
+    if following is None:
+        return None
+    unseen_s = following.get("unseen_s", 0)
+    return float(round(following["time"] / 1e9 - (unseen_s if unseen_s > MAX_POLL_GAP_S else 0), 1))

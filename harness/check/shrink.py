@@ -1,0 +1,192 @@
+"""Shrinks an invalid history by delta debugging, until no further part can be removed.
+
+A person can follow four operations, not four thousand. Only two changes are made, after both of which the history could still have been
+recorded: truncating it (ops without a completion stay pending), and removing parts as the checker's kind of history allows. The parts come
+from the entry point `splitbrain.parts`, by the checker's name or its `shrinks_like`. After every step the checker must still find an
+anomaly of the same type.
+
+Source: Zeller & Hildebrandt, Simplifying and isolating failure-inducing input, IEEE TSE 2002 (ddmin).
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Collection, Iterable
+from functools import partial
+from typing import NamedTuple, Protocol
+
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.check.case import Case, CheckRequest
+from splitbrain.harness.check.checking import make_checker
+from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.util.formatting import format_count, format_times
+
+SHRINK_TIMEOUT_S = 120.0  # a slow checker may have to run thousands of times
+ShowsAnomaly = Callable[[History], bool]
+
+
+class Divided(Protocol):
+    """A history divided into removable parts (parts.py)."""
+
+    def __len__(self) -> int: ...
+
+    def holding(self, ops: Collection[int]) -> set[int]:
+        """Return the parts that contain the ops with these indices."""
+        ...
+
+    def with_needed(self, parts: Iterable[int]) -> set[int]:
+        """Return these parts and all that they depend on."""
+        ...
+
+    def with_needing(self, parts: Iterable[int]) -> set[int]:
+        """Return these parts and all that depend on them."""
+        ...
+
+    def of(self, kept: Collection[int]) -> History:
+        """Return the history of only these parts, with its ops renumbered."""
+        ...
+
+
+Divide = Callable[[History, bool], Divided]
+
+
+class Shrunk(NamedTuple):
+    """The shrunk history, its verdict, the number of checks (`asked`), and whether shrinking finished in time (`smallest`)."""
+
+    history: History
+    verdict: Verdict
+    asked: int
+    smallest: bool
+
+
+def shrink(
+    case: Case, anomaly: Anomaly, question: CheckRequest, tell: Callable[[str], None] = lambda line: None, patience_s: float = SHRINK_TIMEOUT_S
+) -> Shrunk:
+    """Return a minimal history with an anomaly of this type, or the smallest one found within `patience_s`.
+
+    Raise UsageError if no checker of the case finds the anomaly again, or if none that does supports shrinking.
+    """
+    deadline = time.monotonic() + patience_s
+    for spec in case.specs:
+        test = _AnomalyTest(case, spec, question, anomaly.type)
+        if case.context.expected.lower().startswith("eventual") and "read" in anomaly.witness:
+            test.read = _identify_read(case.history, anomaly)
+        divide = _find_divider(spec)
+        if divide is None or not test(case.history):
+            continue
+        history = _truncate(case.history, anomaly, test)
+        tell(f"cut after what shows it: {history.operations} of {case.history.operations} operations")
+        at = _get_quoted_ops(test, anomaly)
+        for fine in (False, True):  # coarse parts first, then fine ones
+            parts = divide(history, fine)
+            kept = _minimize(parts, history, at if not fine else None, test, deadline)
+            history = parts.of(kept)
+            tell(f"{format_count(history.operations, 'operation remains', 'operations remain')}, the checker was asked {format_times(test.checks)}")
+            assert test(history), "the same history gets the same verdict"
+            at = _get_quoted_ops(test, anomaly)
+        assert test.verdict is not None
+        return Shrunk(history, test.verdict, test.checks, time.monotonic() < deadline)
+    raise UsageError(
+        f"{anomaly.type} cannot be shrunk: the checkers that find it do not support shrinking",
+        way_out="splitbrain explain without --minimize shows it in full",
+    )
+
+
+class _AnomalyTest:
+    """Tests whether a history shows the anomaly, by running the checker in a child within the budget."""
+
+    def __init__(self, case: Case, spec: CheckerSpec, question: CheckRequest, type_: str) -> None:
+        self.case, self.spec, self.question, self.type = case, spec, question, type_
+        self.checks = 0
+        self.verdict: Verdict | None = None
+        self.read: object = None  # a final read that must stay: without it, a stale read that is allowed could become the last one
+
+    def __call__(self, history: History) -> bool:
+        self.checks += 1
+        checker = make_checker(self.spec, self.question)
+        job = Job(self.spec.name, partial(check_and_verify, checker, history, self.case.context))
+        budget = self.question.budget
+        verdict = run_jobs([job], budget.timeout_s, budget.memory_mb)[self.spec.name]
+        shown = verdict.valid is False and self.type in {*verdict.counts, *(anomaly.type for anomaly in verdict.anomalies)}
+        if shown and self.read is not None:
+            shown = any(one.ops and not one.allowed and _identify_read(history, one) == self.read for one in verdict.anomalies)
+        if shown:
+            self.verdict = verdict
+        return shown
+
+
+def _identify_read(history: History, anomaly: Anomaly) -> object:
+    """Identify the last op that an anomaly quotes, by fields that survive renumbering."""
+    op = history.ops[max(anomaly.ops)]
+    return op.process, op.time, op.value
+
+
+def _find_divider(spec: CheckerSpec) -> Divide | None:
+    from splitbrain.harness.core.registry import find, list_registered
+
+    family = getattr(find("checkers", spec.name), "shrinks_like", spec.name)
+    return find("parts", family) if family in list_registered("parts") else None
+
+
+def _get_quoted_ops(test: _AnomalyTest, anomaly: Anomaly) -> list[int]:
+    """Return the ops that the latest verdict quotes for an anomaly of this type."""
+    assert test.verdict is not None
+    return next((found.ops for found in test.verdict.anomalies if found.type == anomaly.type), [])
+
+
+def _truncate(history: History, anomaly: Anomaly, shows_anomaly: ShowsAnomaly) -> History:
+    """Return the shortest prefix that shows the anomaly, as far as bisection finds it, or else the whole history."""
+    ops = history.ops
+    low, high = 0, len(ops)  # the first `low` ops do not show it, the first `high` ops do
+    first = max(anomaly.ops, default=high - 1) + 1
+    if first < high and shows_anomaly(_take_prefix(history, first)):
+        high = first
+    while high - low > max(1, len(ops) >> 12):
+        middle = (low + high) // 2
+        if shows_anomaly(_take_prefix(history, middle)):
+            high = middle
+        else:
+            low = middle
+    return _take_prefix(history, high) if shows_anomaly(_take_prefix(history, high)) else history
+
+
+def _take_prefix(history: History, count: int) -> History:
+    return History(history.ops[:count], dict(history.header))
+
+
+def _minimize(parts: Divided, history: History, quoted: Collection[int] | None, shows_anomaly: ShowsAnomaly, deadline: float) -> set[int]:
+    """Return a set of parts that shows the anomaly and has none to spare, or what remained when time ran out."""
+    kept = set(range(len(parts)))
+    if quoted:  # shortcut: the witness's own parts are often enough
+        around_witness = parts.with_needed(parts.holding(quoted))
+        if len(around_witness) < len(kept) and shows_anomaly(parts.of(around_witness)):
+            kept = around_witness
+    # ddmin: try to remove one of several chunks. If none can go, halve the chunks, down to single parts.
+    chunks = 2
+    while len(kept) > 1 and time.monotonic() < deadline:
+        chunks = min(chunks, len(kept))
+        smaller = _remove_one_chunk(chunks, parts, kept, shows_anomaly, deadline)
+        if smaller is not None:
+            kept, chunks = smaller, max(2, chunks - 1)
+        elif chunks == len(kept):
+            break
+        else:
+            chunks *= 2
+    return kept
+
+
+def _remove_one_chunk(chunks: int, parts: Divided, kept: set[int], shows_anomaly: ShowsAnomaly, deadline: float) -> set[int] | None:
+    """Split `kept` into chunks and return it without one, trying the last first. Return None if all are needed."""
+    ordered = sorted(kept)
+    for chunk in reversed(range(chunks)):
+        if time.monotonic() >= deadline:
+            return None
+        removed = ordered[chunk * len(ordered) // chunks : (chunk + 1) * len(ordered) // chunks]
+        remains = kept - parts.with_needing(removed)
+        if remains and len(remains) < len(kept) and shows_anomaly(parts.of(remains)):
+            return remains
+    return None

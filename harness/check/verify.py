@@ -1,0 +1,118 @@
+"""Re-checks every witness with its independent verifier before it is shown.
+
+An invalid verdict blames the system, so a bug in a checker must not be able to cause one. A rejected witness makes the verdict unknown. The
+verifier is `verify_witness(history, anomaly) -> bool` in the checker's module. For built-in checkers, the entry point
+`splitbrain.verifiers` tries it on the parts of the history that a witness concerns, smallest first, so that a large history is not read
+again.
+"""
+
+from __future__ import annotations
+
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from functools import partial
+
+from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.core.errors import TooManyOrders, summarize_error
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.parse_cache import ParseCache, use_parse_cache
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+
+Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; empty if it has no verifier
+BUILTIN_PREFIX = "splitbrain.checkers."
+LIMIT_S = 2.0  # processor time for one witness: some verifiers try every order
+REJECTED = "rejected its witness"  # in the reason of a verdict whose verifier disagreed
+DISPUTED_LIMIT_S = 20.0  # after a smaller part of the history has rejected the witness
+UNVERIFIED = " (This witness has too many possible orders for the independent verifier, so it was not re-checked.)"
+
+
+class OutOfTime(BaseException):
+    """A verifier ran out of time. This is not an Exception, so that neither a verifier nor a user's model catches it."""
+
+
+def check_and_verify(checker: Checker, history: History, context: CheckContext) -> Verdict:
+    """Return the checker's verdict, or `unknown` without anomalies if a verifier rejects one of its witnesses."""
+    readings: ParseCache = []
+    with use_parse_cache(readings):
+        verdict = checker.check(history, context)
+    if not verdict.anomalies:
+        return verdict
+    with use_parse_cache(readings, reuse=True):
+        return verify_verdict(checker, history, verdict)
+
+
+def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verdict:
+    """Return the verdict if no witness is rejected, else `unknown`. Witnesses that take too long are marked as unverified."""
+    owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
+    own = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
+    if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own is None and owner.__module__.startswith(BUILTIN_PREFIX)):
+        from splitbrain.harness.core.registry import find
+
+        attempts_for = find("verifiers", "shipped")(checker, history, verdict.anomalies).attempts
+        blame = "a bug in Splitbrain, not in the tested system; please report it with this history"
+    elif own is not None:
+        attempts_for, blame = lambda anomaly: [partial(own, history, anomaly)], "a bug in that checker or in its verify_witness"
+    else:
+        return verdict
+    out_of_time = False
+    for anomaly in verdict.anomalies:
+        begun = time.process_time()
+        confirmed, objection = _verify(attempts_for(anomaly), LIMIT_S / 10 if out_of_time else LIMIT_S)
+        if objection:
+            found = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
+            return Verdict("unknown", reason=f"{found}: this is {blame}", facts=verdict.facts)
+        if not confirmed:
+            anomaly.message += UNVERIFIED
+            out_of_time = out_of_time or time.process_time() - begun > LIMIT_S / 2
+    return verdict
+
+
+def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
+    """Try the attempts in turn. Return (True, "") if one confirms the witness or there are none, and (False, reason) if it is rejected.
+
+    Return (False, "") if the verifier gave up without having rejected it.
+    """
+    objection = ""
+    for attempt in attempts:
+        try:
+            with _limit_cpu_time(DISPUTED_LIMIT_S if objection else limit_s):
+                if attempt():
+                    return True, ""
+            objection = REJECTED
+        except (OutOfTime, RecursionError, TooManyOrders):
+            return False, objection
+        except MemoryError:
+            if not objection:
+                raise
+            break
+        except Exception as error:  # for example, the witness quotes an op that the history does not have
+            objection = f"{REJECTED} ({summarize_error(error)})"
+    return not objection, objection
+
+
+@contextmanager
+def _limit_cpu_time(limit_s: float) -> Iterator[None]:
+    """Raise OutOfTime after this much CPU time, which is fair on a busy machine. Outside the main thread there is no limit."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+
+    def expire(_number: int, _frame: object) -> None:
+        raise OutOfTime
+
+    before = signal.signal(signal.SIGVTALRM, expire)
+    signal.setitimer(signal.ITIMER_VIRTUAL, limit_s)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, before)
+
+
+def _format_ops(anomaly: Anomaly) -> str:
+    more = ", …" if len(anomaly.ops) > 8 else ""
+    return f" (ops {', '.join(f'#{index}' for index in anomaly.ops[:8])}{more})" if anomaly.ops else ""

@@ -1,0 +1,93 @@
+"""`splitbrain check`: checks runs or history files in order and prints the verdicts as text or JSON.
+
+Histories from other tools are checked by the same code as our runs (`judging.py`). This module only ranks the exit codes.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from splitbrain.harness.cli.options import check_question, resolve_history_path
+from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.many_files import check_paths
+from splitbrain.harness.store.results import Results, make_error_results
+from splitbrain.harness.core.util.formatting import escape_lines
+
+if TYPE_CHECKING:
+    from splitbrain.harness.store.plan import Plan
+
+_EXIT_CODE_ORDER = [0, 2, 1, 254]  # valid, unknown, invalid, error: from best to worst
+
+
+def check_command(paths: Sequence[Path], question: CheckRequest, as_json: bool, details: bool = False, junit: Path | None = None) -> int:
+    """Check all paths and return the worst exit code. Invalid options are reported once, or once per path with --json."""
+    check_junit_path(junit)
+    usage_error = ""
+    try:
+        check_question(question)
+    except UsageError as error:
+        if not as_json:
+            raise
+        usage_error = str(error)
+    codes, judged = [], list[tuple[Results, float]]()
+    paths = list(map(resolve_history_path, paths))
+    answers = ((make_error_results(str(path), usage_error), 0.0) for path in paths) if usage_error else check_paths(paths, question)
+    for path, (results, seconds) in zip(paths, answers, strict=True):
+        if results.error:
+            results = use_stored_verdict(path, question, results.error) or results
+        judged.append((results, seconds))
+        codes.append(results.exit_code)
+        if as_json:
+            if results.error:
+                sys.stdout.buffer.write(b'{"schema":1,"path":%s,"valid":null,"error":%s}\n' % (_encode_json_string(str(path)), _encode_json_string(results.error)))
+            else:
+                sys.stdout.buffer.write(format_results(results) + b"\n")
+            sys.stdout.buffer.flush()
+        elif results.error:
+            message = f"{path}: {results.error}" if str(path) not in results.error else results.error
+            print(escape_lines(message), file=sys.stderr)
+        else:
+            from splitbrain.harness.report.text import format_verdict
+
+            print(escape_lines(format_verdict(results, details)))
+    if 1 in codes and not as_json:
+        from splitbrain.harness.report.summary import format_labelled
+
+        print(format_labelled("more", f"{'' if details else '--details shows all figures; '}`splitbrain explain` proves each finding"))
+    report_to_ci(judged, junit, as_json)
+    return max(codes, key=_EXIT_CODE_ORDER.index, default=254)
+
+
+def report_to_ci(judged: Sequence[tuple[Results, float]], junit: Path | None, as_json: bool, plan: Plan | None = None) -> None:
+    """Write the JUnit file and the GitHub annotations. With --json only JSON goes to stdout. `plan`, if given, names the test case."""
+    from splitbrain.harness.report.failures import isolate_failure
+
+    if junit is not None:
+        from splitbrain.harness.report.junit import make_test_case_name, write_junit
+
+        with isolate_failure("writing the JUnit file", str(junit)):
+            write_junit(junit, judged, make_test_case_name(plan) if plan else "")
+    if not as_json and "GITHUB_ACTIONS" in os.environ:
+        from splitbrain.harness.report.github import report_to_github
+
+        with isolate_failure("reporting to GitHub", ""):
+            report_to_github([results for results, _ in judged])
+
+
+def check_junit_path(junit: Path | None) -> None:
+    """Raise UsageError if the --junit path cannot be created as a file."""
+    if junit is not None and (junit.is_dir() or not junit.absolute().parent.is_dir()):
+        why = "it is a folder" if junit.is_dir() else "its folder is missing"
+        raise UsageError(f"{junit} cannot be written: {why}", way_out="make the folder, or give another path")
+
+
+def _encode_json_string(text: str) -> bytes:
+    import msgspec
+
+    return msgspec.json.encode(text)

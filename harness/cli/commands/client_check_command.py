@@ -1,0 +1,31 @@
+"""`splitbrain client-check`: tests a client program against a running node, one protocol line at a time.
+
+The contract is defined in `contract.py` of the `program` target. The exit code is 0 if the program follows it, otherwise 1.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+from splitbrain.harness.clusters.client_site import site_at_addresses
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find
+
+
+def client_check_command(program: str, address: str) -> int:
+    """Run the contract's steps, print the outcome of each, and return the exit code."""
+    host, _, port = address.rpartition(":")
+    if not host or not port.isdigit():
+        raise UsageError(f"{address!r} is no address of a node", way_out="give host:port")
+    site_at_addresses([address], {})  # called only to validate the address
+    return asyncio.run(_run_contract(os.path.abspath(program), address))
+
+
+async def _run_contract(program: str, address: str) -> int:
+    failures = 0
+    async for step, why in find("contracts", "client")(program, address):
+        failures += bool(why)
+        print(f"{'WRONG' if why else 'ok   '}  {step}{f': {why}' if why else ''}", flush=True)
+    print("it keeps the contract" if not failures else f"{failures} of these {'is' if failures == 1 else 'are'} wrong")
+    return 1 if failures else 0

@@ -1,0 +1,25 @@
+"""`splitbrain convert IN OUT`: converts a history of any format to our JSON lines, Jepsen's EDN or elle-cli's JSON.
+
+This lets other tools check the same history. `write.py` decides what each format can represent.
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+from splitbrain.harness.cli.options import resolve_history_path
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.history.write import write_history
+from splitbrain.harness.core.util.formatting import escape_line
+
+
+def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:
+    """Convert the history and print the number of operations."""
+    history = read_history(resolve_history_path(source), format, every_op=True)
+    written = write_history(history, to, to_format)
+    for note in history.notes:
+        print(f"note: {escape_line(note)}", file=sys.stderr)
+    count = history.operations
+    print(f"{to}: {count} {'operation' if count == 1 else 'operations'} as {written}")
+    return 0

@@ -1,0 +1,155 @@
+"""`splitbrain diff TARGET`: shows the keys that differ between the live replicas of a cluster.
+
+No run is needed, only nodes whose data can be read individually. This module locates the nodes (those of a run, containers, or addresses),
+and `compare.py` compares them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import sys
+from collections.abc import Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.harness.cli.options import parse_key_values, parse_duration_option
+from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.clusters.client_site import ClientSite, site_at_addresses
+from splitbrain.harness.clusters.detection import can_detect
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.registry import Untrusted
+from splitbrain.harness.clusters.replicas.compare import Comparison, compare_replicas, summarize_comparison, build_difference_table
+from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
+from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
+from splitbrain.harness.store.runs import find_stored_run
+from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.target_loading import load_target_class
+
+Site = AbstractAsyncContextManager[ClientSite]
+LOCATION_HINT = "HOST,HOST,..., --run RUN, --compose PROJECT, --label key=value or --containers a,b,c"
+
+
+class DiffOptions(NamedTuple):
+    """The options of `diff` that are not part of a plan. `lasts` is the value of --for."""
+
+    addresses: str
+    run: str
+    options: Sequence[str]
+    prefix: str
+    lasts: str
+    watch: bool
+    as_json: bool
+
+
+def diff_command(plan: Plan, asked: DiffOptions) -> int:
+    """Compare the replicas. Return 0 if all are equal, 1 if something differs, and 2 if a node did not answer."""
+
+    check_attach(plan)
+    given = [text for text in (asked.addresses, asked.run, "containers" if plan.attach else "") if text]
+    if len(given) != 1:
+        raise UsageError("the nodes' location is missing" if not given else "the nodes' location is given twice", way_out=LOCATION_HINT)
+    if asked.lasts and asked.watch:
+        raise UsageError("--for and --watch exclude each other", way_out="give one of them")
+    lasts_s = parse_duration_option(asked.lasts, "to look for") if asked.lasts else math.inf if asked.watch else 0.0
+    folder = find_stored_run(Path(plan.store), asked.run).resolve() if asked.run else None  # resolved because `latest` is a symlink
+    if folder is not None:
+        plan = _read_run_plan(folder, plan)
+    plan.target_options |= parse_key_values(list(asked.options), "-o")
+    target = make_target(plan)
+    if not can_dump_replicas(target):
+        message = f"{target.name} cannot show the data of a single node: its client has no dump"
+        raise UsageError(message, way_out="quorum_store and etcd have it; for a target of your own: docs/write-a-target.md")
+    site = _locate_nodes(plan, target, asked, folder)
+    try:
+        compared = asyncio.run(_compare(site, target, asked, lasts_s))
+    except KeyboardInterrupt:
+        return EXIT_INTERRUPTED
+    _print_comparison(compared, asked.as_json)
+    return compared.exit_code
+
+
+async def _compare(site: Site, target: Target, asked: DiffOptions, lasts_s: float) -> Comparison:
+    last: list[int] = []
+
+    def print_progress(compared: Comparison) -> None:
+        count = len(compared.differences)
+        if lasts_s and not compared.equal and last[-1:] != [count]:
+            silent = f"; no answer of {', '.join(compared.silent)}" if compared.silent else ""
+            print(f"{compared.took_s:6.1f} s  differing keys: {count}{silent}", file=sys.stderr, flush=True)
+            last.append(count)
+
+    async with site as reached:
+        # A role other than "node" is the name of a compose service and is kept.
+        roles = [target.role(node.index) if node.role == "node" else node.role for node in reached.nodes]
+        reached.nodes = [msgspec.structs.replace(node, role=role) for node, role in zip(reached.nodes, roles, strict=True)]
+        if len(reached.nodes) < 2:
+            raise UsageError("a single node cannot be compared", way_out="name each node of the cluster")
+        return await compare_replicas(target, reached, asked.prefix, lasts_s, print_progress)
+
+
+def _read_run_plan(folder: Path, plan: Plan) -> Plan:
+    """Return the run's stored plan, which holds the target's options. Raise UsageError if the run used another target."""
+    stored = read_plan(folder / "plan.toml", of_run=True)
+    locate_files(stored, folder)
+    if isinstance(stored.target, Untrusted):  # use the target that the user named instead of untrusted code
+        stored.target = plan.target
+    if load_target_class(stored.target).name != load_target_class(plan.target).name:
+        raise UsageError(
+            f"{folder.name} is a run of {stored.target}, not of {plan.target}",
+            way_out=f"splitbrain diff {stored.target} --run {folder.name}",
+        )
+    return stored
+
+
+def _locate_nodes(plan: Plan, target: Target, asked: DiffOptions, folder: Path | None) -> Site:
+    """Return a context manager that provides access to the nodes. Raise SplitbrainError if they cannot be located."""
+    if asked.addresses:
+        return nullcontext(site_at_addresses([part.strip() for part in asked.addresses.split(",")], target.opt))
+    if folder is not None and plan.cluster == "local":
+        return nullcontext(_join_local_run(folder, target))
+    if folder is not None and plan.cluster != "docker":
+        raise UsageError(
+            f"nodes of the {plan.cluster} cluster are not kept", way_out=f"name their addresses: splitbrain diff {plan.target} H,H"
+        )
+    from splitbrain.harness.clusters.docker.engine import RUN
+    from splitbrain.harness.clusters.docker.read_only import open_containers
+
+    if plan.attach and can_detect(target):
+        from splitbrain.harness.clusters.docker.project import open_detected_nodes
+
+        return open_detected_nodes(plan.attach, target)
+    ours = folder is not None and not plan.attach
+    attach = Attach(label=f"{RUN}={folder.name.rpartition('-')[2]}") if folder is not None and ours else plan.attach
+    return open_containers(attach, sorted(set(target.ports.values())), target.opt, ours)
+
+
+def _join_local_run(folder: Path, target: Target) -> ClientSite:
+    """Join the network namespace of a local run that is still running, and return its nodes."""
+    from splitbrain.harness.clusters.local.join import join_run_network
+    from splitbrain.harness.store.events import read_events
+
+    run_id = folder.name.rpartition("-")[2]
+    events = read_events(folder / "events.jsonl")
+    addresses = next((event.get("addresses") for event in events if event["event"] == "cluster"), None)
+    has_ended = any(event.get("phase") == "end" for event in events)
+    why = join_run_network(run_id) if addresses or has_ended else "its nodes are not up yet"
+    if why or not addresses:
+        raise UsageError(f"{folder.name}: {why}", way_out="splitbrain run ... --keep holds them until Ctrl-C")
+    nodes = [Node(name, index) for index, name in enumerate(addresses)]
+    return ClientSite(nodes, target.opt, lambda node, port: (addresses[node.name], port), run_id)
+
+
+def _print_comparison(compared: Comparison, as_json: bool) -> None:
+    if as_json:
+        print(msgspec.json.encode(compared, enc_hook=str).decode(), flush=True)
+        return
+    if compared.differences:
+        from rich.console import Console
+
+        Console().print(build_difference_table(compared))
+    print("\n".join(summarize_comparison(compared)), flush=True)

@@ -1,0 +1,51 @@
+"""`splitbrain doctor`: reports what this machine can and cannot do, and how to fix it.
+
+Most first runs fail because of missing permissions or tools. Each cluster diagnoses itself. The exit code is 0 if at least one cluster
+works, otherwise 2.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from splitbrain.harness.cli.doctor_faults import print_faults
+from splitbrain.harness.core.protocols.cluster import Ssh
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find, list_registered
+
+
+def doctor_command(ssh: Ssh, cluster: str = "") -> int:
+    """Print a diagnosis of each cluster (or of the given one) and the faults it supports. Return 0 if one cluster works.
+
+    If ssh hosts are given, check only those, and return 0 if all of them are usable.
+    """
+    from rich.console import Console
+    from rich.table import Table
+
+    from splitbrain.harness.clusters.ssh.leftovers import diagnose_hosts
+
+    if cluster and cluster not in list_registered("clusters"):
+        raise UsageError(f"there is no cluster {cluster!r}", way_out=f"there are: {', '.join(list_registered('clusters'))}")
+    console = Console()
+    usable = 0
+    python = f"{sys.version_info.major}.{sys.version_info.minor}.{sys.version_info.micro}"
+    console.print(f"Python {python} at {sys.executable}")
+    selected = ["ssh"] if ssh else [cluster] if cluster else list_registered("clusters")
+    working = []
+    for name in selected:
+        diagnoses = diagnose_hosts(ssh) if ssh else find("clusters", name).diagnose()
+        table = Table(title=f"cluster {name}", title_justify="left", box=None, pad_edge=False, header_style="dim")
+        for column in ("", "what", "found", "way to mend it"):
+            table.add_column(column, overflow="fold")
+        for diagnosis in diagnoses:
+            mark, fix = ("[green]yes[/]", "") if diagnosis.good else ("[yellow]no[/]", diagnosis.mend)
+            table.add_row(mark, diagnosis.what, diagnosis.says, fix)
+        console.print(table)
+        if diagnoses and diagnoses[0].good:
+            usable += 1
+            working.append(name)
+        elif name == "local" and diagnoses:
+            working.append(name)  # relay mode supports some faults
+    if faults := [name for name in working if name != "ssh"]:
+        print_faults(console, faults)
+    return 0 if usable else 2

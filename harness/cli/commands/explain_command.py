@@ -1,0 +1,154 @@
+"""`splitbrain explain PATH`: shows the witness of each anomaly in an invalid history.
+
+With --minimize it writes the smallest history that still has the anomaly. It uses the same checkers and exit codes as `check`.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.harness.cli.options import check_question, resolve_history_path
+from splitbrain.harness.cli.stored_verdict import use_stored_verdict
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.history.write import write_history
+from splitbrain.harness.check.case import Case, CheckRequest, read_case, read_recorded_case
+from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.checking import check_case
+from splitbrain.harness.check.shrink import shrink
+from splitbrain.harness.report.message_diagram import draw_anomaly_messages
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.registry import UntrustedCodeError
+from splitbrain.harness.report.explain import explain_anomaly
+from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.summary import format_summary
+from splitbrain.harness.report.text import format_verdict
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.core.util.formatting import escape_lines, format_times
+
+
+class OutputOptions(NamedTuple):
+    """The output options of `explain`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
+
+    minimize: bool = False
+    out: Path | None = None
+    anomaly: str = ""
+    most: int = 3
+    patience: float = 120.0
+    dot: Path | None = None
+
+
+def explain_command(path: Path, question: CheckRequest, telling: OutputOptions) -> int:
+    """Check the history and explain its anomalies, shrinking it first with --minimize. Return the verdict's exit code."""
+    check_question(question)
+    _validate_output_options(telling)
+    path = resolve_history_path(path)
+    try:
+        case, results = _check_history(path, question, telling)
+    except OSError as error:
+        raise UsageError(f"{path} cannot be read: {error.strerror}", way_out="give a run's folder or a history file") from error
+    shown = [found for found in results.anomalies if telling.anomaly in ("", found.type)]
+    if telling.anomaly and not shown:
+        present = ", ".join(results.counts) or "none"
+        raise UsageError(f"{path} has no anomaly {telling.anomaly!r}", way_out=f"it has: {present}")
+    if telling.minimize and shown:
+        return _minimize(path, case, results, question, telling, shown[0].type)
+    print(_format_explanation(case, results, telling.most, telling.anomaly))
+    _write_cycle_graphs(results, telling, telling.anomaly)
+    return results.exit_code
+
+
+def _check_history(path: Path, question: CheckRequest, output: OutputOptions) -> tuple[Case, Results]:
+    """Read and check the history.
+
+    If that needs untrusted code from someone else's run, use the stored witnesses instead. Shrinking cannot: it needs the checkers.
+    """
+    try:
+        case = read_case(path, question)
+    except UntrustedCodeError as refusal:
+        stored = None if output.minimize else use_stored_verdict(path, question, str(refusal))
+        if stored is None:
+            raise
+        return read_recorded_case(path), stored
+    return case, check_case(case, question)
+
+
+def _validate_output_options(output: OutputOptions) -> None:
+    """Raise UsageError if the output options are invalid."""
+    out, patience = output.out, output.patience
+    if output.most < 1:
+        raise UsageError(f"--most is {output.most}", way_out="give how many anomalies to explain, 1 or more")
+    if not patience >= 0:
+        raise UsageError(f"--patience is {patience:g}", way_out="give the seconds that --minimize may take")
+    if out is not None and not output.minimize:
+        raise UsageError("--out names the file that --minimize writes, but --minimize is missing", way_out="give both, or neither")
+    for file in (out, output.dot):
+        if file is not None and (file.is_dir() or not file.absolute().parent.is_dir()):
+            why = "it is a folder" if file.is_dir() else f"there is no folder {file.parent}"
+            raise UsageError(f"{file} cannot be written: {why}", way_out="make the folder, or give another path")
+
+
+def _write_cycle_graphs(results: Results, output: OutputOptions, type_: str) -> None:
+    """Write pictures of the explained cycles, if --dot is given."""
+    if output.dot is None:
+        return
+    from splitbrain.harness.report.cycle_picture import format_dot
+
+    text = format_dot([found for found in results.anomalies if type_ in ("", found.type)][: output.most])
+    if not text:
+        print(f"\n{output.dot} is not written: none of these anomalies is a cycle of transactions")
+        return
+    try:
+        output.dot.write_text(text)
+    except OSError as error:
+        raise UsageError(f"{output.dot} cannot be written: {error.strerror}", way_out="give another path") from error
+    count = text.count("digraph ")
+    print(f"\n{output.dot}: {count} {'cycle' if count == 1 else 'cycles'} drawn; dot -Tsvg -O {output.dot} makes images of them")
+
+
+def _format_explanation(case: Case, results: Results, most: int, type_: str) -> str:
+    shown = [found for found in results.anomalies if type_ in ("", found.type)]
+    if not shown:
+        return escape_lines(format_verdict(results, in_full=True))
+    parts = format_summary(results)
+    for number, anomaly in enumerate(shown[:most], 1):
+        with isolate_failure("the explanation of an anomaly", results.path):
+            parts += ["", f"── {number} of {len(shown)} ".ljust(118, "─"), "", label_nodes(explain_anomaly(anomaly, case.history), results.nodes)]
+            parts += ["", "Messages:", *messages] if (messages := draw_anomaly_messages(Path(case.path), anomaly)) else []
+    if len(shown) > most:
+        parts += ["", f"{len(shown) - most} more: --most {len(shown)} shows them all"]
+    if results.not_:
+        holds = ", ".join(results.holds) or "none that is known"
+        parts += ["", f"Weakest models ruled out: {', '.join(results.not_)}. Strongest that still hold: {holds}."]
+    return escape_lines("\n".join(parts))
+
+
+def _choose_output(path: Path) -> Path:
+    """Return the default output file of --minimize: in the run folder, or in the current folder for a history file."""
+    if not path.is_dir():
+        return Path(f"{path.name.partition('.')[0] or 'history'}.minimal.jsonl")
+    if not os.access(path, os.W_OK):
+        raise UsageError(f"{path} is read-only, so the minimal history cannot be stored there", way_out="add --out minimal.jsonl")
+    return path / "minimal.jsonl"
+
+
+def _minimize(path: Path, case: Case, results: Results, question: CheckRequest, output: OutputOptions, type_: str) -> int:
+    out_path = output.out or _choose_output(path)
+    original = next(found for found in results.anomalies if found.type == type_)
+    shrunk = shrink(case, original, question, lambda line: print(line, file=sys.stderr), output.patience)
+    name = question.as_model or infer_model(case.history)
+    if name and ".py" not in name:
+        shrunk.history.header["model"] = name  # the model may not be inferable from fewer operations
+    write_history(shrunk.history, out_path)
+    before, after = case.history.operations, shrunk.history.operations
+    left = f"{out_path}: {after} of {before} operations, still {type_}"
+    end = "Nothing more can be left out" if shrunk.smallest else "It may shrink further with a higher --patience"
+    print(left + f". {end} (asked {format_times(shrunk.asked)}).\n", flush=True)
+    small = case._replace(history=shrunk.history)
+    rechecked = check_case(small.clients_only() if case.context.is_run else small, question)  # the small file lacks the run's plan and logs
+    rechecked.path = str(out_path)
+    print(_format_explanation(small, rechecked, output.most, type_))
+    _write_cycle_graphs(rechecked, output, type_)
+    return results.exit_code

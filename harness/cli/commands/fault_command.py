@@ -1,0 +1,101 @@
+"""`splitbrain fault KIND`: injects one fault into a running cluster for a given time, and heals it at the end or on Ctrl-C.
+
+It offers the faults of a run, with the same proofs that they took effect, but needs no target. The parameters are those of `splitbrain list
+faults`, validated as in a schedule. `breaking.py` does the work.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.cli.options import check_seed, parse_json_options, split_list_option, parse_duration_option
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
+from splitbrain.harness.core.registry import find, is_registered, list_registered
+from splitbrain.harness.store.plan import Plan, check_attach
+
+_FAILOVER_MULTIPLE = re.compile(r"\d\s*T\b")  # a duration in multiples of the failover time, such as "3T"
+# Placeholder arguments for a schedule driver that is built only to validate a line.
+PLACEHOLDER_DRIVER_ARGS: Mapping[str, Any] = {
+    "nemesis": [],
+    "schedule": "",
+    "interval_s": 1.0,
+    "seed": 1,
+    "failover_s": 1.0,
+    "time_limit_s": 1e6,
+    "nodes": [],
+}
+
+
+def fault_command(
+    kind: str, plan: Plan, lasts: str, nodes: Sequence[str], target: str, given: Sequence[str], quiet: bool, as_json: bool
+) -> int:
+    """Inject the fault. Return 0 if it was verified and then healed, otherwise 2.
+
+    `lasts` is the value of --for, `target` a node selector, and `given` the -p parameters.
+    """
+    from splitbrain.harness.cli.diagnostics.manual_fault import run_manual_fault
+    from splitbrain.harness.cli.diagnostics.view import FaultView
+
+    lasts_s = parse_duration_option(lasts, "that a fault can last")
+    check_seed(plan.seed)
+    line = _build_schedule_line(kind, target, parse_json_options(given, "-p"))
+    chosen = split_list_option(nodes)
+    if chosen and target:
+        raise UsageError("--nodes and --target both choose the nodes", way_out="give one of them")
+    _choose_cluster(plan, line)
+    view = FaultView(text_only=quiet, silent=as_json)
+    try:
+        outcome = run_manual_fault(plan, line, chosen, lasts_s, view)
+    except KeyboardInterrupt:
+        print("interrupted before anything was broken", file=sys.stderr)
+        return EXIT_INTERRUPTED
+    view.show_result(outcome)
+    if as_json:
+        print(msgspec.json.encode(outcome, enc_hook=str).decode(), flush=True)
+    return outcome.exit_code
+
+
+def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
+    """Set the plan's cluster type. Raise UsageError if no cluster is given or it does not support the fault."""
+    check_attach(plan)
+    if plan.attach:
+        plan.cluster = "docker"
+        return
+    if not plan.ssh:
+        way_out = "--compose PROJECT, --label key=value, --containers a,b,c, --ssh-hosts h1,h2; for a cluster of our own: splitbrain run"
+        raise UsageError("no cluster is given", way_out=way_out)
+    from splitbrain.harness.clusters.ssh.hosts import parse_hosts, read_password
+
+    read_password(plan.ssh_password)
+    plan.cluster, plan.nodes = "ssh", len(parse_hosts(plan.ssh.hosts))
+    effect = find("faults", str(line["fault"])).effect.partition(":")[0]
+    if effect not in LINK_EFFECTS:
+        message = f"{line['fault']} needs to know the system's processes on a host, which are unknown here"
+        raise UsageError(
+            message, way_out="by hand, the links of ssh hosts can be broken (partition, reset, ...); with a target: splitbrain run"
+        )
+
+
+def _build_schedule_line(kind: str, target: str, params: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fault as a schedule line. Raise UsageError for an unknown kind or an invalid parameter."""
+    if not is_registered("faults", kind) and not kind.partition(":")[0].endswith(".py"):
+        raise UsageError(f"there is no fault {kind!r}", way_out=f"there are: {', '.join(list_registered('faults'))}; splitbrain list faults")
+    fault = find("faults", kind)
+    for key, value in params.items():
+        if key not in fault.params:
+            known = ", ".join(fault.params) or "none"
+            raise UsageError(f"{kind} has no parameter {key!r}", way_out=f"its parameters: {known}; splitbrain list faults")
+        if isinstance(value, str) and _FAILOVER_MULTIPLE.search(value):
+            raise UsageError(f"-p {key}={value}: T is unknown without a target", way_out="give it in seconds: 5s")
+    line = {"fault": fault.name, **({"target": target} if target else {}), **params}
+    driver = find("schedules", "driver")(lines=[{**line, "at": 0}], **PLACEHOLDER_DRIVER_ARGS)  # rejects invalid values before any change
+    if driver.cuts_clients:
+        message = "only a run's own clients can be cut off, and a fault by hand has none"
+        raise UsageError(message, way_out=f"splitbrain run TARGET --nemesis {fault.name}, or a schedule")
+    return line

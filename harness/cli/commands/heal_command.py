@@ -1,0 +1,44 @@
+"""`splitbrain heal`: removes what killed runs left behind.
+
+Leases and watchdogs undo faults automatically, but containers, networks and stopped services need this command. Each cluster finds its
+leftovers by label. Runs that are still running are skipped unless --all is given.
+"""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.protocols.cluster import Ssh
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.util.formatting import format_count
+
+
+def heal_command(everyone: bool, ssh: Ssh) -> int:
+    """Heal every cluster and the given ssh hosts. Return 0 if nothing is left, and 1 if something could not be removed."""
+    removed = failed = 0
+    where = ""
+    printed: list[str] = []
+
+    def log(line: str) -> None:
+        printed.append(line)
+        print(line)
+
+    for name in list_registered("clusters"):
+        try:
+            done, left = find("clusters", name).heal_leftovers(everyone, log)
+        except SplitbrainError as error:
+            print(f"{name}: not checked: {error.seen}")
+            where = " on the checked clusters"
+            continue
+        removed, failed = removed + done, failed + left
+    if ssh:
+        from splitbrain.harness.clusters.ssh.leftovers import heal_hosts
+
+        done, left = heal_hosts(ssh, everyone, log)
+        removed, failed = removed + done, failed + left
+    if failed:
+        print(f"{format_count(removed, 'thing')} removed; {failed} could not be removed (see above)")
+        return 1
+    left = f"only the damage to files is left{where}: see above" if any(DAMAGE_REMAINS in line for line in printed) else f"nothing is left{where}"
+    print((f"{format_count(removed, 'thing')} removed; " if removed else "") + left)
+    return 0

@@ -1,0 +1,141 @@
+"""`splitbrain list`: prints tables of registered names and stored runs.
+
+Users select everything by name. Names come from the registry, and descriptions from the classes themselves.
+"""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.store.runs import list_stored_runs
+from splitbrain.harness.core.util.formatting import escape_line
+
+# Argument of `list` -> kind in the registry; "" for lists that come from elsewhere.
+KINDS = {
+    "targets": "targets",
+    "workloads": "workloads",
+    "nemeses": "faults",
+    "faults": "faults",
+    "schedules": "",
+    "clusters": "clusters",
+    "checkers": "checkers",
+    "models": "models",
+    "formats": "",
+    "runs": "",
+}
+
+
+def list_command(what: str, store: str) -> int:
+    """Print the table for one kind, or an overview of all names if no kind is given."""
+    if what and what not in KINDS:
+        raise UsageError(f"there is no list of {what!r}", way_out=f"choose one of: {', '.join(KINDS)}")
+    from rich.console import Console
+
+    console = Console()
+    if what:
+        console.print(_build_runs_table(Path(store)) if what == "runs" else _build_registry_table(what))
+    else:
+        console.print(_build_overview(Path(store)))
+        print("\nsplitbrain list KIND says what each is; splitbrain show NAME has its options.")
+    return 0
+
+
+def _build_overview(store: Path) -> Any:
+    """Return a table with one row of names for each kind."""
+    from rich.markup import escape
+
+    from splitbrain.harness.check.protocol import known_models
+    from splitbrain.harness.history.formats import list_format_names
+
+    table = _make_table("")
+    table.show_header = False
+    shipped = {"schedules": find("schedules", "shipped")(), "models": known_models(), "formats": list_format_names()}
+    for kind in dict.fromkeys(KINDS[kind] or kind for kind in KINDS):
+        if kind == "runs":
+            stored = sum(1 for _ in list_stored_runs(store))
+            table.add_row(kind, f"{stored} in {escape(str(store))}")
+        else:
+            table.add_row(kind, escape(", ".join(sorted(shipped[kind] if kind in shipped else list_registered(kind)))))
+    return table
+
+
+def _make_table(title: str, *columns: str) -> Any:
+    from rich.table import Table
+
+    table = Table(title=title or None, title_justify="left", box=None, pad_edge=False, header_style="dim")
+    for column in columns:
+        table.add_column(column, overflow="fold")
+    return table
+
+
+def _build_registry_table(kind: str) -> Any:
+    from rich.markup import escape
+
+    table = _make_table(kind, "name", "what it is")
+    if kind == "models":
+        from splitbrain.harness.check.protocol import known_models
+
+        for name, model in sorted(known_models().items()):
+            promise = f"as {model.consistency} " if model.consistency else ""
+            table.add_row(name, f"judged {promise}by {', '.join(spec.name for spec in model.checkers)}")
+        return table
+    if kind == "formats":
+        from splitbrain.harness.history.formats import load_format, list_format_names
+
+        for name in list_format_names():
+            try:
+                format_ = load_format(name)
+                table.add_row(name, escape(getattr(format_, "title", "") or (format_.__doc__ or name).splitlines()[0]))
+            except UsageError as error:  # a plugin from another package failed to load
+                table.add_row(name, escape(str(error)))
+        return table
+    if kind == "schedules":
+        for name, summary in find("schedules", "shipped")().items():
+            table.add_row(name, escape(summary))
+        return table
+    for name in list_registered(KINDS[kind]):
+        try:
+            cls = find(KINDS[kind], name)
+        except UsageError as error:  # a plugin from another package failed to load
+            table.add_row(name, escape(str(error)))
+            continue
+        options = (
+            "".join(f"\n  -o {option}: {description}" for option, description in getattr(cls, "options", {}).items())
+            if kind == "checkers"
+            else ""
+        )
+        table.add_row(name, escape(_get_title(cls) + options))
+    return table
+
+
+def _get_title(cls: Any) -> str:
+    """Return the class's title, or else the first line of its package's or module's docstring."""
+    if title := getattr(cls, "title", ""):
+        return str(title)
+    module = sys.modules[cls.__module__]
+    top_package, _, name = module.__name__.removeprefix("splitbrain.").partition(".")
+    package = (
+        sys.modules[f"splitbrain.{top_package}.{name.partition('.')[0]}"] if top_package in ("checkers", "workloads", "nemeses") else module
+    )
+    first_line = (package.__doc__ or cls.__doc__ or "").strip().splitlines()[0]
+    return first_line.partition(": ")[2] or first_line
+
+
+def _build_runs_table(store: Path) -> Any:
+    from rich.markup import escape
+
+    from splitbrain.harness.cli.stored_verdict import read_results
+
+    table = _make_table(escape(f"runs in {store}"), "run", "verdict", "anomalies")
+    for folder in list_stored_runs(store):
+        verdict, kinds = "not judged", ""
+        if (results := read_results(folder)) is not None:
+            verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
+            breaking = results.broken or results.counts  # older runs do not say which of them violate the promised model
+            kinds = ", ".join(f"{kind} ×{count}" for kind, count in results.counts.items() if kind in breaking)
+        table.add_row(escape(escape_line(folder.name)), verdict, escape(escape_line(kinds)))
+    return table

@@ -1,0 +1,135 @@
+"""`splitbrain maelstrom test --explore N`: tries N message orders, and stores the smallest one with an anomaly as a run.
+
+The search runs inside the local cluster's namespaces, so that no node outlives it. An order that it finds is then replayed and checked like
+any other run. If it finds none, this module prints the verdict itself.
+"""
+
+from __future__ import annotations
+
+import sys
+import tempfile
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.cli.commands.run_command import run_and_report
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, summarize_error
+from splitbrain.harness.check.verify import REJECTED
+from splitbrain.harness.maelstrom.explore.order import Order
+from splitbrain.harness.maelstrom.explore.record import played_orders
+from splitbrain.harness.maelstrom.explore.simulation import Execution
+from splitbrain.harness.run.setup import Setup, set_up
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.util.formatting import format_count
+
+DEFAULT_LOSS = 0.05
+SHRINK_S, SHRINK_SETTLE_S = 30.0, 0.5
+PROGRESS_INTERVAL_S = 1.0
+
+
+class ExploreResult(msgspec.Struct):
+    """The result of an exploration: its totals and, if there was an anomaly, the shrunk order, its execution and a summary (`says`).
+
+    `undecided` counts the orders whose verdict is unknown, and `reason` is the most serious of their reasons.
+    """
+
+    orders: int
+    messages: int
+    succeeded: int
+    took_s: float
+    order: Order | None = None
+    played: Execution | None = None
+    says: str = ""
+    undecided: int = 0
+    reason: str = ""
+
+
+def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
+    """Explore message orders and replay the one found, if any. Return the same exit codes as a run."""
+    setup = set_up(plan)
+    setup.target.recipe()  # raises if the node program is missing
+    loss = DEFAULT_LOSS if given["loss"] < 0 else given["loss"]
+    quiet = given["quiet"] or given["json"]
+    with tempfile.TemporaryDirectory() as folder:
+        result = Path(folder) / "found.json"
+        code = setup.cluster.enclose(lambda: _explore_and_shrink(setup, given["explore"], Order(plan.seed, given["operations"], loss), result, quiet))
+        if code or not result.is_file():
+            return code or EXIT_UNKNOWN
+        found = msgspec.json.decode(result.read_bytes(), type=ExploreResult)
+    if found.order is None:
+        return _report_no_anomaly(found, plan, given["json"])
+    if not given["json"]:
+        print(f"{found.says}\n", flush=True)
+    plan.target_options["replay"] = text = msgspec.json.encode(found.order).decode()
+    if found.played is not None:
+        played_orders[text] = found.played
+    return run_and_report(plan, True, given["json"], True, given["details"], given["junit"])
+
+
+def _report_no_anomaly(found: ExploreResult, plan: Plan, as_json: bool) -> int:
+    """Print the verdict of an exploration that found no anomaly, and return the exit code."""
+    valid = found.succeeded > 0 and found.undecided < found.orders and REJECTED not in found.reason
+    if as_json:
+        print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(found)}).decode(), flush=True)
+        return 0 if valid else EXIT_UNKNOWN
+    what = f"{format_count(found.orders, 'order')} of {format_count(found.messages, 'message')} in {found.took_s:.1f} s, seed {plan.seed}"
+    undecided = f"{format_count(found.undecided, 'order')} could not be checked: {found.reason}"
+    if not valid and found.succeeded:
+        print(f"UNKNOWN  in {what}, {undecided}", flush=True)
+        return EXIT_UNKNOWN
+    if not valid:
+        print(f"UNKNOWN  no operation succeeded in {what}, so nothing was observed")
+        print("  nodes that first need more than a few seconds, such as for an election, are tested without --explore", flush=True)
+        return EXIT_UNKNOWN
+    print(f"VALID    no violation was found in {what}; {format_count(found.succeeded, 'operation')} succeeded", flush=True)
+    if found.undecided:
+        print(f"  {undecided}", flush=True)
+    return 0
+
+
+def _explore_and_shrink(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -> int:
+    """Explore and shrink inside the namespaces. Write the result to the file `result` and return an exit code."""
+    from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core, search_orders
+    from splitbrain.harness.maelstrom.explore.shrink import shrink_order
+
+    begun = last_printed = time.monotonic()
+
+    def print_progress(played: int, messages: int) -> None:
+        nonlocal last_printed
+        if not quiet and time.monotonic() > last_printed + PROGRESS_INTERVAL_S:
+            last_printed = time.monotonic()
+            print(f"{played:,} of {orders:,} orders, {messages:,} messages, {last_printed - begun:.0f} s", file=sys.stderr, flush=True)
+
+    try:
+        reasons: list[str] = []
+        played, messages, succeeded, outcome = search_orders(setup, orders, base, setup.target.settle_s, print_progress, reasons)
+        reason = max(reasons, key=lambda each: REJECTED in each, default="")
+        found = ExploreResult(played, messages, succeeded, time.monotonic() - begun, undecided=len(reasons), reason=reason)
+        if outcome is not None and outcome.error:
+            print(outcome.error, file=sys.stderr, flush=True)
+            return EXIT_USAGE
+        if outcome is not None and outcome.found is not None:
+            with pin_to_core(0):
+                shrunk = shrink_order(Player(setup, min(SHRINK_SETTLE_S, setup.target.settle_s)), outcome, SHRINK_S)
+            found.order, found.played = shrunk.outcome.order, shrunk.outcome.played
+            found.says = f"order {played:,} of {orders:,} shows {outcome.found.type} (seed {base.seed}, {found.took_s:.1f} s); "
+            size_after = f"{format_count(len(shrunk.outcome.played.planned), 'operation')} and {format_count(shrunk.outcome.messages, 'message')}"
+            if shrunk.again:
+                before = f"{format_count(len(outcome.played.planned), 'operation')} and {format_count(outcome.messages, 'message')}"
+                found.says += f"it needs {size_after} of {before} ({shrunk.tries} tries)"
+            else:
+                found.says += f"it could not be repeated, so it is kept as it was: {size_after}"
+        result.write_bytes(msgspec.json.encode(found))
+    except SplitbrainError as error:
+        print(error, file=sys.stderr, flush=True)
+        return error.exit_code
+    except KeyboardInterrupt:
+        return EXIT_INTERRUPTED
+    except Exception as error:  # an exception would not be reported outside the namespaces
+        bug = SplitbrainError(f"Splitbrain itself failed: {summarize_error(error)}", "this is a bug in Splitbrain", "run the test without --explore")
+        print(bug, file=sys.stderr, flush=True)
+        return EXIT_INTERNAL
+    return 0

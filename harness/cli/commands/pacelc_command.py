@@ -1,0 +1,147 @@
+"""`splitbrain pacelc TARGET`: measures each consistency level and classifies it by PACELC.
+
+Choosing a level needs measurements of this system on this machine. All levels run with the same link delays and the same partition. The
+target defines the levels, which differ only in options.
+"""
+
+from __future__ import annotations
+
+import random
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.cli.options import check_seed, parse_key_values
+from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.core.errors import EXIT_UNKNOWN, SetupError, UsageError
+from splitbrain.harness.store.plan import Plan
+
+GIVEN = "given"  # the level defined by -o alone
+WORKLOAD = "visibility"
+RATE, CONCURRENCY, HEALTHY_S = 200.0, "4n", 1.0  # writes each key about every 60 ms, while three clients on each node read it
+CLUSTERS = ("local", "docker")
+MIN_NODES = 3  # with fewer there is no minority
+
+
+class PacelcOptions(NamedTuple):
+    """The arguments of `pacelc`."""
+
+    target: str
+    levels: str
+    options: Sequence[str]
+    cluster: str
+    nodes: int
+    time_limit: float
+    delay_ms: float
+    seed: int
+    store: str
+
+
+def pacelc_command(asked: PacelcOptions, as_json: bool) -> int:
+    """Measure the levels in order. Return 0 if all were classified, and 2 if something is unknown."""
+    from rich.console import Console
+
+    from splitbrain.harness.experiments.pacelc.level import LevelResult, measure_level
+    from splitbrain.harness.experiments.pacelc.page import write_pacelc_page
+
+    console = Console(stderr=as_json)
+    plans, folder = _prepare_plans(asked)
+    seed = next(iter(plans.values())).seed
+    levels: list[LevelResult] = []
+    conditions = (
+        f"{asked.nodes} nodes ({asked.cluster}), links late by {asked.delay_ms:g} ms ± a third each way, {RATE:g} ops/s, "
+        f"{asked.time_limit:g} s a level, a minority cut off in the second half, seed {seed}."
+    )
+    for level, plan in plans.items():
+        console.print(f"{level} …", style="dim", highlight=False)
+        levels.append(measure_level(level, plan))
+        console.print(f"  {levels[-1].letters}", highlight=False)
+        page_path = write_pacelc_page(folder, asked.target, conditions, levels)  # after each level, so that an interruption loses nothing
+    if as_json:
+        found = {"schema": 1, "target": asked.target, "conditions": conditions, "page": str(page_path)}
+        sys.stdout.buffer.write(msgspec.json.encode({**found, "levels": [_level_to_json(level) for level in levels]}) + b"\n")
+    else:
+        _print_table(console, levels)
+        console.print(f"\npage and picture: {page_path}", highlight=False, soft_wrap=True)
+    return 0 if all(level.known for level in levels) else EXIT_UNKNOWN
+
+
+def _level_to_json(level: Any) -> dict[str, Any]:
+    return {"class": level.letters, **msgspec.to_builtins(level)}
+
+
+def _prepare_plans(asked: PacelcOptions) -> tuple[dict[str, Plan], Path]:
+    """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
+    from splitbrain.harness.experiments.pacelc.level import DEADLINE_S, check_time, format_pacelc_schedule
+    from splitbrain.harness.store.resolve import check_fit, make_target, load_workload_class
+    from splitbrain.harness.core.protocols.target import get_failover_time
+    from splitbrain.harness.core.target_loading import load_target_class
+
+    found = load_target_class(asked.target)
+    if asked.cluster not in CLUSTERS:
+        raise UsageError(f"--cluster {asked.cluster} is not supported here", way_out=f"--cluster {' or '.join(CLUSTERS)}")
+    check_seed(asked.seed)
+    if not 1 <= asked.delay_ms <= 50:
+        raise UsageError(f"--delay {asked.delay_ms:g} is out of range", way_out="give milliseconds from 1 to 50")
+    if asked.nodes < MIN_NODES:
+        raise UsageError(f"--nodes {asked.nodes} has no minority that could be cut off", way_out=f"give at least --nodes {MIN_NODES}")
+    folder = Path(asked.store) / f"{time.strftime('%Y%m%dT%H%M%S', time.gmtime())}-pacelc-{found.name}"
+    common = Plan(
+        target=asked.target,
+        cluster=asked.cluster,
+        nodes=asked.nodes,
+        workload=WORKLOAD,
+        rate=RATE,
+        concurrency=CONCURRENCY,
+        time_limit=asked.time_limit,
+        healthy=HEALTHY_S,
+        op_timeout=DEADLINE_S,
+        seed=asked.seed or random.SystemRandom().randrange(1, 1 << 31),
+        store=asked.store,
+    )
+    validate_plan(common)
+    plans = {}
+    for level, options in select_levels(found.levels, asked.levels).items():
+        plan = msgspec.structs.replace(common, target_options={**parse_key_values(list(asked.options), "-o"), **options})
+        target = make_target(plan)
+        check_fit(target, load_workload_class(plan, target), {})
+        check_time(plan, get_failover_time(target))
+        plans[level] = plan
+    try:
+        folder.mkdir(parents=True)
+        (folder / "schedule.toml").write_text(format_pacelc_schedule(asked.time_limit, asked.delay_ms))
+    except OSError as error:
+        raise SetupError(f"{folder} cannot be written: {error.strerror}", "nothing was run", "name another folder: --store DIR") from error
+    for plan in plans.values():
+        plan.schedule = str(folder / "schedule.toml")
+    return plans, folder
+
+
+def select_levels(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[str, Mapping[str, Any]]:
+    """Return the options of the named levels, in that order. The default is all levels or, without any, the one that -o defines."""
+    available: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
+    named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
+    for name in named:
+        if name not in available:
+            raise UsageError(f"there is no level {name!r}", way_out=f"--levels {','.join(available)} ({GIVEN}: only what -o says)")
+    return {name: available[name] for name in named}
+
+
+def _print_table(console: Any, levels: Sequence[Any]) -> None:
+    from rich.table import Table
+
+    from splitbrain.harness.experiments.pacelc.page import HEADERS, LEGEND, format_level_row, describe_level
+
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for head in HEADERS:
+        table.add_column(head, no_wrap=True)
+    for level in levels:
+        table.add_row(*format_level_row(level))
+    console.print(table)
+    console.print(f"\n{LEGEND.replace('`', '')}", style="dim", highlight=False)
+    for level in levels:
+        console.print(f"\n{describe_level(level)}", highlight=False)

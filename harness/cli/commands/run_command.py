@@ -1,0 +1,224 @@
+"""`splitbrain run`: builds a plan, executes it, prints the verdict and returns the exit code.
+
+The plan comes from the command line, or from a plan file whose values options can override. `life.py` executes it.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import random
+import sys
+import time
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
+from splitbrain.harness.cli.options import check_budget, check_seed, parse_key_values, normalize_labels, split_list_option
+from splitbrain.harness.cli.replay import Replay
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
+from splitbrain.harness.check.case import MAX_NODES, Budget
+from splitbrain.harness.core.registry import check_consistency, find
+from splitbrain.harness.store.plan import Plan, check_attach, locate_files
+from splitbrain.harness.store.results import make_error_results
+from splitbrain.harness.core.util.formatting import escape_lines
+
+_PLAN_FIELD_BY_OPTION = {"option": "target_options", "workload_option": "workload_options", "timeout": "check_timeout", "memory": "check_memory_mb"}
+_NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands", "allow_code", "no_html"}
+
+
+def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
+    """Build the plan and run it. `given` holds all options, and `explicit` names those that the user typed."""
+    try:
+        plan, allowed = _build_plan(given, explicit)
+    except SplitbrainError as error:
+        partial_plan = Plan(str(given["target"]), workload=given["workload"], nemesis=split_list_option(given["nemesis"]), compose=given["compose"])
+        _report_no_verdict(partial_plan, str(error), given["junit"], bool(given["json"]))
+        raise
+    quiet, details = bool(given["quiet"]) or bool(given["json"]), bool(given["details"])
+    return run_and_report(plan, quiet, bool(given["json"]), allowed, details, given["junit"], not given.get("no_html"))
+
+
+def _build_plan(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, bool]:
+    """Return the plan and whether the commands in its schedule may run."""
+    given, explicit = _expand_stored_run(given, explicit)
+    plan = plan_from_options(given, explicit)
+    if not plan.target or plan.attach:
+        from splitbrain.harness.cli.commands.look_command import choose_target, apply_detected_settings
+
+        (apply_detected_settings if plan.target else choose_target)(plan)
+    if not str(given["target"]).endswith(".toml"):  # a plan file is complete
+        _apply_measured_failover(plan)
+    return plan, bool(given["allow_commands"]) or not _is_replay(plan, str(given["target"]))
+
+
+def _expand_stored_run(given: Mapping[str, Any], explicit: set[str]) -> tuple[Mapping[str, Any], set[str]]:
+    """Replace a run folder given as the target by that run's plan and, unless other faults are requested, its recorded schedule."""
+    folder = Path(str(given["target"]))
+    if not given["target"] or not (folder / "plan.toml").is_file():
+        return given, explicit
+    schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
+    given, explicit = {**given, "target": str(folder / "plan.toml")}, explicit | {"folder"}
+    if not schedule.is_file() or explicit & {"schedule", "nemesis"}:
+        return given, explicit
+    return {**given, "schedule": str(schedule)}, explicit | {"schedule"}
+
+
+def _is_replay(plan: Plan, target: str) -> bool:
+    """Return whether the schedule may be someone else's: it came with a plan file or is in a run folder."""
+    schedule = Path(plan.schedule)
+    of_run = schedule.is_file() and any((schedule.parent / name).is_file() for name in ("plan.toml", "history.jsonl"))
+    return target.endswith(".toml") or of_run
+
+
+def _apply_measured_failover(plan: Plan) -> None:
+    """Add the failover time T that `prepare --measure` saved to the plan's target options, unless T is given."""
+    from splitbrain.harness.experiments.failover import load_failover_time
+    from splitbrain.harness.core.target_loading import load_target_class
+
+    found = None if "T" in plan.target_options else load_failover_time(load_target_class(plan.target).name, plan.cluster, plan.target_options)
+    if found is not None:
+        plan.target_options["T"] = found
+        print(f"T = {found:g} s, as measured here; -o T= overrides it", file=sys.stderr, flush=True)
+
+
+def run_and_report(
+    plan: Plan,
+    quiet: bool = False,
+    as_json: bool = False,
+    allow_commands: bool = True,
+    details: bool = False,
+    junit: Path | None = None,
+    html: bool = True,
+) -> int:
+    """Run and check a plan, print the verdict, and return the exit code."""
+    from splitbrain.harness.report.text import format_run_verdict
+    from splitbrain.harness.experiments.single_run import run_plan
+
+    check_junit_path(junit)
+    start = time.monotonic()
+    try:
+        ended = run_plan(plan, quiet, allow_commands)
+    except SplitbrainError as error:
+        _report_no_verdict(plan, str(error), junit, as_json)
+        raise
+    if ended.results is not None and as_json:
+        sys.stdout.buffer.write(ended.results.to_json() + b"\n")
+        sys.stdout.buffer.flush()
+    elif ended.results is not None:
+        print(escape_lines(format_run_verdict(ended.folder, ended.results, details)), flush=True)
+    if ended.results is not None:
+        report_to_ci([(ended.results, time.monotonic() - start)], junit, as_json, plan)
+        if html:
+            _write_page(ended.folder)
+    elif ended.exit_code != EXIT_INTERRUPTED:
+        _report_no_verdict(plan, ended.error or f"the run ended without a verdict; its log is in {ended.folder}", junit, as_json)
+    return ended.exit_code
+
+
+def _report_no_verdict(plan: Plan, why: str, junit: Path | None, as_json: bool) -> None:
+    """Report a run without a verdict to CI."""
+    report_to_ci([(make_error_results(plan.target or plan.compose, why), 0.0)], junit, as_json, plan)
+
+
+def _write_page(folder: Path) -> None:
+    """Write report.html. This happens after the verdict is printed, and a failure does not change the verdict."""
+    from splitbrain.harness.cli.commands.open_command import ensure_report_page
+    from splitbrain.harness.report.failures import isolate_failure
+
+    with isolate_failure("writing report.html", str(folder)):
+        ensure_report_page(folder)
+
+
+def plan_from_options(given: Mapping[str, Any], explicit: set[str]) -> Plan:
+    """Build the plan from the options, or from a plan file overridden by the explicit options."""
+    target = str(given["target"])
+    replay = Replay(Path(target), of_run="folder" in explicit) if target.endswith(".toml") else None
+    if replay is not None:
+        plan, wanted = replay.plan, explicit - {"target", "folder"}
+    else:
+        plan, wanted = Plan(target=target), set(given) - {"target"}
+    for name in wanted - _NOT_IN_PLAN:
+        value = given[name]
+        if name in ("option", "workload_option"):
+            value = {**getattr(plan, _PLAN_FIELD_BY_OPTION[name]), **parse_key_values(value, "-o" if name == "option" else "-w")}
+        elif name in ("nemesis", "containers", "ssh_hosts"):
+            value = split_list_option(value)
+        elif name == "label":
+            value = normalize_labels(value)
+        setattr(plan, _PLAN_FIELD_BY_OPTION.get(name, name), value)
+    if target.endswith(".toml") and wanted & {"nemesis", "schedule"} == {"schedule"}:
+        plan.nemesis = []  # a replay replaces the plan's random faults
+    elif target.endswith(".toml") and wanted & {"nemesis", "schedule"} == {"nemesis"}:
+        plan.schedule = ""
+    if given.get("client"):
+        _use_client_program(plan, str(given["client"]))
+    if replay is not None:
+        replay.confirm(bool(given.get("allow_code")), bool(given.get("allow_commands")))
+    locate_files(plan)  # absolute paths, because the stored plan is used from other folders
+    if plan.ssh_hosts:
+        _use_ssh_hosts(plan, "nodes" in explicit or target.endswith(".toml"))
+    elif plan.cluster == "ssh":
+        raise UsageError("--cluster ssh needs hosts", way_out="--ssh-hosts user@h1,h2,h3, or --ssh-hosts @FILE with one a line")
+    if not plan.seed:
+        plan.seed = random.SystemRandom().randrange(1, 1 << 31)
+    validate_plan(plan)
+    return plan
+
+
+def _use_client_program(plan: Plan, program: str) -> None:
+    """Make the plan test an already running system through the user's client program."""
+    if plan.target not in ("", "program"):
+        raise UsageError(
+            f"--client is for systems without a target, and {plan.target} has clients of its own", way_out="leave one of them out"
+        )
+    plan.target = "program"
+    plan.target_options["client"] = os.path.abspath(program)
+
+
+def _use_ssh_hosts(plan: Plan, has_node_count: bool) -> None:
+    """Configure the plan for ssh hosts: one node per host, unless the node count is given (`has_node_count`)."""
+    from splitbrain.harness.clusters.ssh.hosts import parse_hosts, read_password
+
+    read_password(plan.ssh_password)  # refuse a plain-text password before the plan is stored
+    if plan.cluster == "local":
+        plan.cluster = "ssh"
+    elif plan.cluster != "ssh":
+        raise UsageError(f"--cluster {plan.cluster} takes no --ssh-hosts", way_out="leave one of them out")
+    hosts = len(parse_hosts(plan.ssh_hosts))
+    if not has_node_count:
+        plan.nodes = hosts
+    if plan.nodes > hosts:
+        raise UsageError(f"{plan.nodes} nodes on {hosts} hosts: one node runs on each", way_out="name more hosts, or give fewer --nodes")
+
+
+def validate_plan(plan: Plan) -> None:
+    """Raise UsageError for an out-of-range number or conflicting options. Switch the cluster to docker if the plan attaches."""
+    for name, least in (
+        ("nodes", 1),
+        ("rate", 0.1),
+        ("time_limit", 1),
+        ("healthy", 0),
+        ("op_timeout", 0.01),
+        ("interval", 0.1),
+        ("final_wait", 0),
+    ):
+        value, option = getattr(plan, name), f"--{name.replace('_', '-')}"
+        if not math.isfinite(value):
+            raise UsageError(f"{option} {value} is not a valid number", way_out=f"give {option} as a number from {least} up")
+        if value < least:
+            raise UsageError(f"{option} {value} is too small", way_out=f"give at least {option} {least}")
+    check_attach(plan)
+    if plan.nodes > MAX_NODES and not plan.attach:
+        raise UsageError(f"--nodes {plan.nodes} is too many", way_out=f"give at most --nodes {MAX_NODES}")
+    check_seed(plan.seed)
+    check_budget(Budget(plan.check_timeout, plan.check_memory_mb))
+    if plan.nemesis and plan.schedule:
+        raise UsageError("--nemesis and --schedule both choose faults", way_out="give one of them")
+    plan.threads(plan.nodes)
+    check_consistency(plan.consistency)
+    if plan.schedule:
+        find("schedules", "named")(plan.schedule)
+    if plan.attach and plan.cluster == "local":
+        plan.cluster = "docker"  # attaching works only for containers

@@ -1,0 +1,192 @@
+"""`splitbrain search TARGET`: searches for fault schedules that make a system behave in new ways, until the time is up.
+
+Nobody knows in advance which faults, timing and order trigger a bug. A search is kept in a folder in the store, and the same command
+resumes it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from splitbrain.harness.cli.options import parse_key_values, split_list_option, parse_duration_option
+from splitbrain.harness.cli.replay import Replay
+from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.repeats import Rate
+from splitbrain.harness.experiments.reductions import describe_fault_line
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
+from splitbrain.harness.experiments.search.loop import SearchSettings, SearchLoop
+from splitbrain.harness.experiments.search.shrinking import get_case_paths, shrink_all, read_shrink_progress, find_pending_shrinks
+from splitbrain.harness.store.plan import Plan, locate_files, read_plan
+from splitbrain.harness.store.provenance import store_plan
+from splitbrain.harness.store.runs import report_write_errors
+from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.core.util.formatting import format_count
+
+SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
+CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults")  # plan fields that may differ when a search is resumed
+QUARTERS = 4
+
+
+class SearchOptions(NamedTuple):
+    """The options of `search` that are not part of the plan."""
+
+    for_: str
+    jobs: int
+    name: str
+    random: bool
+    shrink: bool
+    stop: bool = False
+    allow_code: bool = False
+
+
+def search_command(given: Mapping[str, Any], asked: SearchOptions) -> int:
+    """Search, shrink the anomalies found, and print a summary. Return 0 without anomalies, 1 with some, and 130 if interrupted."""
+    if asked.jobs < 1:
+        raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
+    if "/" in asked.name:
+        raise UsageError(f"--name {asked.name} is a path, not a name", way_out="--store says where searches are kept")
+    limit_s, plan = parse_duration_option(asked.for_, "--for"), _build_plan(given, asked.allow_code)
+    folder = Path(plan.store) / f"search-{asked.name or Path(plan.target.partition('.py')[0]).name}"
+    search = SearchSettings(plan, folder, asked.jobs, asked.random)
+    _store_search_plan(plan, folder)
+    code = 0
+    with _lock_folder(folder):
+        searching = SearchLoop(search, _print_run, _print_line)
+        searching.adopt_orphaned_runs()
+        if searching.corpus.runs:
+            _print_line(f"going on after {format_count(len(searching.corpus.runs), 'run')}")
+        try:
+            with forward_signals():
+                _search_and_shrink(searching, asked, limit_s)
+        except KeyboardInterrupt:
+            code = EXIT_INTERRUPTED
+    _print_summary(searching.corpus, folder)
+    if code:
+        print("interrupted; the same command goes on from here", file=sys.stderr)
+    return code or int(bool(searching.corpus.group_by_anomaly()))
+
+
+def _search_and_shrink(searching: SearchLoop, asked: SearchOptions, limit_s: float) -> None:
+    """Search until the time is up. Spend the last part of the time on shrinking, while there is something to shrink."""
+    book, search, end = searching.corpus, searching.search, time.monotonic() + limit_s
+
+    def should_stop() -> bool:
+        return asked.stop and bool(book.group_by_anomaly())
+
+    def should_shrink() -> bool:
+        due = should_stop() or time.monotonic() >= end - limit_s * SHRINK_TIME_SHARE
+        return asked.shrink and not asked.random and due and bool(find_pending_shrinks(book, search.folder))
+
+    while time.monotonic() < end:
+        searching.run(end, lambda: should_stop() or should_shrink())
+        if should_shrink():
+            shrink_all(book, search, end, _print_line)
+        if should_stop():
+            return
+
+
+@contextlib.contextmanager
+def _lock_folder(folder: Path) -> Iterator[None]:
+    """Lock the search folder. Raise UsageError if another search holds the lock."""
+    with (folder / "plan.toml").open("rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError as error:
+            raise UsageError(f"another search works in {folder}", way_out="give this one a name of its own: --name NAME") from error
+        yield
+
+
+def _print_line(line: str) -> None:
+    print(line, flush=True)
+
+
+def _build_plan(given: Mapping[str, Any], allow_code: bool = False) -> Plan:
+    """Return the plan that all runs share, built from the options or read from a file."""
+    target = str(given["target"])
+    if target.endswith(".toml"):
+        replay = Replay(Path(target))
+        plan = replay.plan
+        plan.schedule, plan.nemesis = "", plan.nemesis or ["default"]
+        replay.confirm(allow_code)
+    else:
+        plan = Plan(target=target, nemesis=split_list_option(given["nemesis"]) or ["default"])
+        for name in ("cluster", "nodes", "workload", "rate", "interval", "consistency", "time_limit"):
+            setattr(plan, name, given[name])
+        plan.target_options, plan.workload_options = parse_key_values(given["option"], "-o"), parse_key_values(given["workload_option"], "-w")
+        locate_files(plan)
+    plan.healthy, plan.seed, plan.store = 2.0, int(given["seed"]), str(given["store"])
+    if plan.attach:
+        raise UsageError(
+            "a search makes hundreds of runs, so it does not attach to somebody's cluster", way_out="let it start one: --cluster"
+        )
+    validate_plan(plan)
+    set_up(plan)
+    return plan
+
+
+def _store_search_plan(plan: Plan, folder: Path) -> None:
+    """Store the plan of a new search. Raise UsageError if a search with this name has a different plan."""
+    path = folder / "plan.toml"
+    if path.is_file():
+        before = read_plan(path)
+        compared = (name for name in plan.__struct_fields__ if name not in CHANGEABLE_FIELDS)
+        if other := [name for name in compared if mask_option(getattr(before, name)) != mask_option(getattr(plan, name))]:
+            message = f"{folder} is a search with another {other[0].replace('_', '-')}: {getattr(before, other[0])!r}"
+            raise UsageError(message, way_out="give this one a name of its own: --name NAME")
+        return
+    with report_write_errors(folder.parent, "nothing was run"):
+        (folder / "runs").mkdir(parents=True, exist_ok=True)
+        store_plan(plan, path)
+
+
+def _print_run(run: SearchRun, new: list[str]) -> None:
+    verdict = f"  INVALID: {', '.join(run.broken)}" if run.valid is False else "" if run.valid is True else "  unknown"
+    news = f"{len(new)} new" + (f", such as {new[0][:70]}" if new else "") if new else "nothing new"
+    print(f"{run.at_s:7.0f} s  run {run.number} ({run.how}): {news}{verdict}", flush=True)
+
+
+def _print_summary(book: Corpus, folder: Path) -> None:
+    """Print how many behaviours were seen, whether that number still grows, and each anomaly with its schedule."""
+    if not book.runs:
+        print("no run has ended yet")
+        return
+    last = max(0.1, *(run.at_s for run in book.runs))
+    parts = [0] * QUARTERS
+    for run in book.runs:
+        parts[min(QUARTERS - 1, int(run.at_s / last * QUARTERS))] += run.new
+    print(
+        f"\n{format_count(len(book.runs), 'run')} in {last / 60:.0f} min, {format_count(len(book.seen), 'behaviour')}: {', '.join(map(str, parts))}",
+        end="",
+    )
+    print(f" new in each quarter of the time; {book.novelty_rate:.1%} of what the next run shows is new")
+    for kind, runs in sorted(book.group_by_anomaly().items(), key=lambda each: -len(each[1])):
+        first = runs[0]
+        print(f"\n{kind} in {len(runs)} of {format_count(len(book.runs), 'run')}, first after {first.at_s:.0f} s (run {first.number})")
+        if first.run:
+            print(f"  seen    splitbrain explain {folder}/runs/{first.run}")
+        _print_shrunk(folder, kind)
+    if not book.group_by_anomaly():
+        print("no anomaly was found")
+
+
+def _print_shrunk(folder: Path, kind: str) -> None:
+    """Print the result of shrinking for one type of anomaly."""
+    (plan, schedule), row = get_case_paths(folder, kind), read_shrink_progress(folder).get(kind)
+    if not schedule.is_file():
+        if row is not None:
+            print(f"  shows   in none of {format_count(row.tried, 'run')} with the faults of run {row.run}: it needs luck")
+        return
+    print(f"  needs   {'; '.join(map(describe_fault_line, load_toml(schedule).get('line', []))) or 'no fault'}")
+    if row is not None:
+        print(f"  shows   in {Rate(row.shown, row.tried)}{'' if row.finished else '; more time may make it smaller'}")
+    print(f"  again   splitbrain run {plan if plan.is_file() else f'{folder}/plan.toml --schedule {schedule}'}")

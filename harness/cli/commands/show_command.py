@@ -1,0 +1,129 @@
+"""`splitbrain show`: prints a stored run's verdict, or the declared options of a target, workload or fault."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.cli.stored_verdict import format_results, warn_about_untrusted_code, read_results
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.registry import find, list_registered, load_user_class
+from splitbrain.harness.store.files import replace_file
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.runs import find_stored_run
+from splitbrain.harness.core.util.formatting import escape_lines
+
+
+def show_command(what: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
+    """Show a run, target, workload or fault. Return the verdict's exit code for a run, otherwise 0."""
+    if what in list_registered("targets"):
+        return _show_target(what)
+    if ".py" in what and not any(os.path.isdir(place) for place in (what, Path(store, what))):  # a run's folder may have any name
+        return _show_user_class(what)
+    if what in list_registered("workloads"):
+        return _show_workload(find("workloads", what))
+    if what in list_registered("faults"):
+        return _show_fault(find("faults", what))
+    folder = find_stored_run(Path(store), what)
+    results = load_or_check_results(folder, allow_code)
+    if not allow_code:
+        warn_about_untrusted_code(folder)
+    if as_json:
+        sys.stdout.buffer.write(format_results(results) + b"\n")
+    else:
+        from splitbrain.harness.report.text import format_run_verdict
+
+        print(escape_lines(format_run_verdict(folder, results, details)))
+    return results.exit_code
+
+
+def load_or_check_results(folder: Path, allow_code: bool = False) -> Results:
+    """Return the run's results.json. If it is missing, as after a killed run, check the run now and store the verdict."""
+    if (stored := read_results(folder)) is not None:
+        return stored
+    from splitbrain.harness.check.case import CheckRequest, read_case
+    from splitbrain.harness.check.checking import check_case
+    from splitbrain.harness.report.failures import isolate_failure
+
+    question = CheckRequest(allow_code=allow_code)
+    try:
+        case = read_case(folder, question)
+    except OSError as error:
+        raise UsageError(f"{folder} cannot be read: {error.strerror}", way_out="give the folder of a whole run") from error
+    results = check_case(case, question)
+    if case.complete:
+        with isolate_failure(f"writing {folder / 'results.json'}", results.path):
+            replace_file(folder / "results.json", format_results(results))
+    return results
+
+
+def _show_user_class(name: str) -> int:
+    """Show a class from a user's file, whatever its kind."""
+    kind, found = load_user_class(name)
+    if kind == "targets":
+        return _show_target(name)
+    if kind == "workloads":
+        return _show_workload(found)
+    if kind == "faults":
+        return _show_fault(found)
+    if kind == "formats":
+        print(f"format {found.__name__}: {found.title}\n\nsplitbrain check HISTORY --format {name}")
+        return 0
+    what = "rule or checker" if kind == "checkers" else "model"
+    print(f"{what} {getattr(found, 'name', found.__name__)}\n\nsplitbrain check HISTORY --as {name}")
+    return 0
+
+
+def _show_workload(cls: Any) -> int:
+    from splitbrain.harness.cli.client_needs import format_client_needs
+
+    code = _show_options(cls, "workload", "-w")
+    print("", *format_client_needs(cls), "", "how a client is written: docs/write-a-target.md", sep="\n")
+    return code
+
+
+def _show_fault(cls: Any) -> int:
+    print(f"fault {cls.name}: {cls.title}\n\nneeds: {cls.effect}   (splitbrain doctor says whether it works here)")
+    for name, default in cls.params.items():
+        among = f"  ({', '.join(map(str, choices))})" if (choices := getattr(cls, "choices", {}).get(name)) else ""
+        print(f"  -p {name}={default if isinstance(default, str) else msgspec.json.encode(default).decode()}{among}")
+    return 0
+
+
+def _show_target(name: str) -> int:
+    from splitbrain.harness.cli.target_promises import format_promises
+    from splitbrain.harness.store.resolve import list_supported_workloads
+    from splitbrain.harness.core.protocols.target import get_declared_options
+    from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+
+    cls = load_target_class(name)
+    code = _show_options(cls, "target", "-o", get_declared_options(cls))
+    print(f"\nworkloads: {', '.join(cls.workloads) or 'choose one with --workload'}")
+    try:
+        client = cls(read_target_options(cls, {})).client_class()
+    except (LookupError, ImportError, SplitbrainError):  # no client is defined yet, or its library is not installed
+        client = None
+    if client is not None and (others := [each for each in list_supported_workloads(client) if each not in cls.workloads]):
+        print(f"its client can serve {'these as well' if cls.workloads else 'these'}: {', '.join(others)}")
+    print(f"failover time T: {cls.failover_s:g} s")
+    print(format_promises(cls), end="")
+    return code
+
+
+def _show_options(cls: Any, kind: str, flag: str, options: Any = None) -> int:
+    from rich.console import Console
+    from rich.table import Table
+
+    print(f"{kind} {cls.name}: {cls.title}\n")
+    table = Table(box=None, pad_edge=False, header_style="dim")
+    for column in (f"option ({flag} key=value)", "values", "default", "what it does"):
+        table.add_column(column, overflow="fold")
+    for name, option in sorted((options if options is not None else cls.options).items()):
+        table.add_row(name, option.shape(), "" if option.default is None else mask_option(str(option.default)), option.doc)
+    Console().print(table)
+    return 0

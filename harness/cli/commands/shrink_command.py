@@ -1,0 +1,118 @@
+"""`splitbrain shrink RUN`: finds the shortest schedule and the lightest load that still reproduce a run's anomaly.
+
+A minimal case is easier to report, understand and fix. `shrink_run.py` does the search. The result is a plan and a schedule in the run's
+folder.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+import tomllib
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from splitbrain.harness.cli.options import parse_duration_option
+from splitbrain.harness.cli.replay import Replay
+from splitbrain.harness.cli.stored_verdict import read_results
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.shrink_run import RunShrinker, write_case
+from splitbrain.harness.experiments.reductions import ShrinkCase, read_node_roles, simplify_line, describe_case, describe_fault_line
+from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.runs import find_stored_run, report_write_errors
+from splitbrain.harness.store.toml_file import load_toml
+
+BASELINE_RUNS = 3  # runs that measure how often the original reproduces the anomaly
+
+
+class ShrinkOptions(NamedTuple):
+    """The options of `shrink`."""
+
+    anomaly: str
+    for_: str
+    jobs: int
+    store: str
+    allow_code: bool = False
+
+
+def shrink_command(run: str, asked: ShrinkOptions) -> int:
+    """Shrink the run and write the result into its folder. Return 0, or 1 if the anomaly could not be reproduced."""
+    if asked.jobs < 1:
+        raise UsageError(f"--jobs {asked.jobs} is not a number of runs", way_out="--jobs 1")
+    limit_s = parse_duration_option(asked.for_, "--for")
+    folder = find_stored_run(Path(asked.store), run)
+    case, anomaly = _read_test_case(folder, asked.allow_code), _choose_anomaly(folder, asked.anomaly)
+    shrinking = RunShrinker(anomaly, Path(asked.store), asked.jobs, time.monotonic() + limit_s, lambda line: print(f"  {line}", flush=True))
+    print(f"{anomaly} in {folder.name}: {describe_case(case)}", flush=True)
+    small = case
+    try:
+        with forward_signals():
+            before = shrinking.measure_baseline(case, BASELINE_RUNS)
+            print(f"  as it was: {before}", flush=True)
+            if not before.rate.shown:
+                print(f"\n{anomaly} did not show again. It may need luck: `splitbrain run {folder}/plan.toml` some more times.")
+                return 1
+            small, after = shrinking.confirm(shrinking.minimize(case, make_target(case.plan).min_nodes))
+    except KeyboardInterrupt:
+        print("interrupted; nothing is written", file=sys.stderr)
+        return EXIT_INTERRUPTED
+    out = _write_result(small, folder / "shrunk")
+    print(f"\nbefore  {describe_case(case)}\nafter   {describe_case(small)}")
+    if not small.lines and case.lines:
+        print("        no fault is needed")
+    for line in small.lines:
+        print(f"        {describe_fault_line(line)}")
+    print(f"shows   {after}; in at least {after.rate.lower_bound:.0%} of runs, with 95 % confidence")
+    print(f"took    {shrinking.runs} runs{'; the time was up before everything was tried' if shrinking.is_out_of_time else ''}")
+    print(f"again   splitbrain run {out}")
+    return 0
+
+
+def _read_test_case(folder: Path, allow_code: bool = False) -> ShrinkCase:
+    """Return the run's plan with the faults that were actually injected.
+
+    Raise UsageError if the run replays a spec, runs commands, or has an invalid recorded schedule.
+    """
+    replay = Replay(folder / "plan.toml", of_run=True)
+    plan = replay.plan
+    if plan.steps:
+        raise UsageError(f"{folder} follows the steps of a spec, which are as few as they can be", way_out="name a run with faults or load")
+    lines = _read_lines(folder / "schedule.toml")
+    if any(line["fault"] == "command" for line in lines):
+        message = f"{folder} ran an operator's commands, and shrinking would run them again and again"
+        raise UsageError(message, way_out=f"read {folder}/schedule.toml, and shorten it by hand")
+    plan.schedule = ""  # the recorded lines replace it
+    replay.confirm(allow_code)
+    nodes = list(read_node_roles(read_events(folder / "events.jsonl")))
+    return ShrinkCase(plan, [simplify_line(line, nodes) for line in lines])
+
+
+def _read_lines(path: Path) -> list[dict[str, Any]]:
+    try:
+        lines = load_toml(path).get("line", []) if path.is_file() else []
+    except (OSError, tomllib.TOMLDecodeError) as error:
+        raise UsageError(f"{path} cannot be read: {error}", way_out="name another run") from error
+    if not isinstance(lines, list) or not all(isinstance(line, dict) and "fault" in line for line in lines):
+        raise UsageError(f"{path} is not a recorded schedule", way_out="name another run")
+    return lines
+
+
+def _choose_anomaly(folder: Path, named: str) -> str:
+    """Return the requested anomaly type, or the run's worst. Raise UsageError if the run does not have it."""
+    results = read_results(folder)
+    if results is None or results.valid is not False:
+        raise UsageError(f"{folder} is not an invalid run", way_out="`splitbrain list runs` shows each run's verdict")
+    if named and named not in results.counts:
+        raise UsageError(f"{folder} does not show {named}", way_out=f"--anomaly {' or '.join(results.broken)}")
+    return named or results.broken[0]
+
+
+def _write_result(small: ShrinkCase, folder: Path) -> Path:
+    with report_write_errors(folder.parent, "the result is shown above"):
+        if folder.is_symlink():  # it may lead out of the run's folder
+            folder.unlink()
+        folder.mkdir(exist_ok=True)
+        write_case(small, folder / "plan.toml", folder / "schedule.toml")
+    return folder / "plan.toml"

@@ -1,0 +1,139 @@
+"""`splitbrain track`: reproduces known findings about real systems, runs their controls, and shows how often each was found.
+
+The record shows how far a verdict can be trusted, and what changed in a new release of a system. Each result is stored as soon as its run
+ends, and `--repeat` adds to earlier results.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError
+from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.result_rows import add_row
+from splitbrain.harness.experiments.track import TrackResult, describe_missed_fact, read_track_results, run_side
+from splitbrain.harness.experiments.track_table import summarize_track_runs, format_track_table, format_track_row
+from splitbrain.harness.check.findings import RISKY, SAFE, SIDES, Finding, read_findings
+from splitbrain.harness.store.runs import report_write_errors
+from splitbrain.harness.core.util.formatting import format_count
+
+PRINTED_COLUMNS = ("system", "setting, fault", "anomaly", "found", "first after", "control")
+
+
+class TrackOptions(NamedTuple):
+    """The options of `track`. An empty `cluster` means the one that each finding specifies. `figures` is the results file."""
+
+    repeat: int
+    cluster: str
+    jobs: int
+    store: str
+    figures: Path
+    controls: int = 0  # runs of each control, if more than `repeat`
+
+
+def track_command(names: Sequence[str], folder: Path, asked: TrackOptions) -> int:
+    """Execute the missing runs, then print and store the table.
+
+    Return 0 if all results are as expected, 1 if a control was invalid or a finding was missed, and 2 if some runs have no verdict.
+    """
+    if asked.repeat < 0 or asked.jobs < 1:
+        option, value = ("--repeat", asked.repeat) if asked.repeat < 0 else ("--jobs", asked.jobs)
+        raise UsageError(f"{option} {value} is not a number of runs", way_out="--repeat 3 --jobs 1; --repeat 0 shows what is stored")
+    if not folder.is_dir():
+        raise UsageError(f"{folder} is no folder of findings", way_out="leave --findings out for those that are shipped")
+    findings, all_findings = read_findings(folder, names), read_findings(folder)
+    rows = read_track_results(asked.figures, all_findings)
+    _write_page(asked.figures, all_findings, rows)  # before any run, to notice a folder that cannot be written
+    interrupted, without_verdict = False, 0
+    try:
+        without_verdict = _run_missing(findings, rows, asked)
+    except KeyboardInterrupt:
+        interrupted = True
+    _write_page(asked.figures, all_findings, rows)
+    _print_table(findings, rows)
+    if interrupted:
+        print(f"interrupted; what was measured is in {asked.figures}, and the same command continues from there", file=sys.stderr)
+        return EXIT_INTERRUPTED
+    if without_verdict:
+        print(f"{format_count(without_verdict, 'run')} had no verdict; the same command makes what is missing", file=sys.stderr)
+    return _compute_exit_code(findings, rows) or (2 if without_verdict else 0)
+
+
+def _compute_exit_code(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> int:
+    matching = [row for finding in findings for row in rows if row.finding == finding.name]
+    found = {row.finding for row in matching if row.side == RISKY and row.right}
+    controls_pass = all(row.valid is not False for row in matching if row.side != RISKY)
+    if not controls_pass or any(row.finding not in found for row in matching if row.side == RISKY and row.valid in (True, False)):
+        return 1
+    return 0 if len(found) == len(findings) and all(row.right and row.is_covered for row in matching if row.side != RISKY) else 2
+
+
+def _run_missing(findings: Sequence[Finding], rows: list[TrackResult], asked: TrackOptions) -> int:
+    """Execute the missing runs, store each result, and return how many had no verdict. On an interrupt, wait until the runs have healed."""
+    without_verdict: list[TrackResult] = []
+
+    def clusters(finding: Finding) -> set[str]:
+        return {asked.cluster} if asked.cluster else {row.cluster for row in rows if row.finding == finding.name}
+
+    def is_stored(finding: Finding, side: str, seed: int) -> bool:
+        key = (finding.name, side, seed)
+        return any((row.finding, row.side, row.seed) == key and row.cluster in clusters(finding) for row in rows)
+
+    def run_one(finding: Finding, side: str, seed: int) -> None:
+        row = run_side(finding, side, seed, asked.cluster, asked.store)
+        if row.exit_code == EXIT_INTERRUPTED:
+            return
+        if row.valid is None:
+            seen, _, way_out = row.says.partition("\nWay out: ")
+            if not rows:  # the others would fail, too
+                raise SetupError(f"{finding.name}, {side}: {seen}", way_out=way_out)
+            print(f"{finding.name}, {side}, seed {seed}: no verdict: {seen}", file=sys.stderr, flush=True)
+            without_verdict.append(row)
+            return
+        add_row(asked.figures, row)
+        rows.append(row)
+        found = ", ".join(f"{name} {count}" for name, count in row.counts.items()) or row.says
+        found += f", but {fact}" if (fact := describe_missed_fact(finding, row)) else ""
+        word = {True: "valid", False: "invalid"}.get(row.valid, "unknown")  # type: ignore[arg-type]
+        print(f"{finding.name}, {side}, seed {seed}: {'' if row.right else 'NOT '}as promised: {word} {found}".rstrip(), flush=True)
+
+    runs = {RISKY: asked.repeat, SAFE: max(asked.repeat, asked.controls)}
+    todo = [(finding, side, seed) for seed in range(1, runs[SAFE] + 1) for finding in findings for side in SIDES if seed <= runs[side]]
+    pool = ThreadPoolExecutor(asked.jobs)
+    with forward_signals():
+        try:
+            for ended in [pool.submit(run_one, *each) for each in todo if not is_stored(*each)]:
+                ended.result()
+        finally:
+            pool.shutdown(cancel_futures=True)
+    return len(without_verdict)
+
+
+def _write_page(figures: Path, findings: Sequence[Finding], rows: Sequence[TrackResult]) -> None:
+    with report_write_errors(figures.parent, "figures of finished runs are kept"):
+        figures.parent.mkdir(parents=True, exist_ok=True)
+        figures.with_suffix(".md").write_text("\n".join(["# Track record", "", *format_track_table(findings, rows), ""]))
+
+
+def _print_table(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> None:
+    """Print each finding as several lines, because nine columns are too wide for a terminal."""
+    from rich.console import Console
+    from rich.markup import escape
+    from rich.table import Table
+
+    console = Console()
+    for finding in findings:
+        text = format_track_row(finding, rows)
+        console.print(f"\n[bold]{escape(finding.name)}[/]: {escape(finding.about)}", highlight=False)
+        lines = Table(box=None, pad_edge=False, show_header=False)
+        lines.add_column(style="dim", no_wrap=True)
+        lines.add_column()
+        for name in PRINTED_COLUMNS:
+            lines.add_row(f"  {name}", escape(text[name].strip("`")))
+        console.print(lines, highlight=False)
+        print(f"  again           {text['command'].strip('`')}")  # in one line, to be copied
+    console.print(f"\n{escape(summarize_track_runs(findings, rows))}", highlight=False)

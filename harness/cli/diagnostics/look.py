@@ -1,0 +1,223 @@
+"""The analysis behind `splitbrain look`: the systems in a project, the roles of its containers, and suitable faults and workloads.
+
+A run without a named target uses the same analysis. It calls only the targets' `recognise` and `survey`, which change nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.protocols.cluster import Attach, Ssh
+from splitbrain.harness.clusters.docker.project import Project, open_project
+from splitbrain.harness.clusters.detection import System, adopt_instance_options, find_system, describe_undetected, detect_systems
+from splitbrain.harness.clusters.ssh.inspector import HostServices, open_hosts
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.store.resolve import supports_workload
+from splitbrain.harness.core.protocols.containers import Container, Survey
+from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.util.user_code import call_hook, to_user_error
+
+BROKEN_PREFIX, REPAIR_HINT = "it is broken already: ", "repair it first, or name a target to test it as it is"
+INSPECT_TIMEOUT_S = 20.0
+DISK_DAMAGE_REASON = "damages what is on disk"
+ALWAYS_DESTRUCTIVE_FAULTS: Mapping[str, str] = dict.fromkeys(("bit_flip", "truncate", "chunks"), DISK_DAMAGE_REASON)
+DEFAULT_FAULTS = ("partition", "pause", "kill")  # for a user's target that suggests no faults
+RESTARTING_FAULTS = ("kill", "stop", "restart", "rolling", "memory", "fds")  # faults that stop a container, or may do so
+
+
+class NodeRow(msgspec.Struct):
+    """A container that belongs to a system. `node` is its node name (n1, ...), and `name` is the container's name."""
+
+    node: str
+    name: str
+    role: str
+    version: str = ""
+
+
+class SystemReport(msgspec.Struct):
+    """A system detected in the project, with its target, its containers, and the result of the target's `survey`.
+
+    holds       a description of the existing data
+    losing      kind of fault -> the existing data that it could destroy; such faults are only injected if requested by name
+    avoided     kind of fault -> why a container would not come back after it; these too must be requested by name
+    wrong       why no run is possible; `way_out` is the hint for the user
+    warnings    limits that a run may reach
+    on_restart  what restarts would change for the project's owner
+    answered    the system answered all queries
+    unsafe      a run's writes would destroy existing data
+    """
+
+    target: str
+    system: str
+    nodes: list[NodeRow]
+    workloads: list[str] = []
+    workload: str = ""
+    faults: list[str] = []
+    schedule: str = ""
+    failover_s: float | None = None
+    holds: str = ""
+    losing: dict[str, str] = {}
+    wrong: str = ""
+    way_out: str = ""
+    command: str = ""
+    avoided: dict[str, str] = {}
+    warnings: list[str] = []
+    on_restart: list[str] = []
+    answered: bool = False
+    unsafe: bool = False
+
+
+class ProjectReport(msgspec.Struct):
+    """Everything that `splitbrain look` found in a project.
+
+    beside      container that belongs to none of the systems -> why it is left out
+    possible    the kinds of faults that can be injected there; `not_tried` says why that is unknown
+    unknown     the containers that run something else; never displayed, because they contain secrets
+    on_restart  what a restart would do to those containers
+    """
+
+    systems: list[SystemReport]
+    beside: dict[str, str]
+    possible: list[str] = []
+    not_tried: str = ""
+    unknown: list[Container] = []
+    on_restart: list[str] = []
+
+
+def inspect_project(attach: Attach, options: Mapping[str, Any], target: str = "") -> ProjectReport:
+    """Inspect a project's containers. Raise UsageError or SetupError if that is not possible.
+
+    options: the target's options from `-o`, for values that the containers do not reveal.
+    target: detect only this target, which may be a user's file.
+    """
+    return asyncio.run(_inspect_attached(attach, options, target))
+
+
+def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> ProjectReport:
+    """Inspect the programs that listen on these ssh hosts. Runs cannot attach to them, but `splitbrain fault` can partition them."""
+    with open_hosts(ssh) as environment:
+        return asyncio.run(_inspect_systems(environment, options, target))
+
+
+def probe_possible_faults(looked: ProjectReport) -> None:
+    """Find out which faults this Docker Engine supports by trying them on a node of our own, and add the result to the report."""
+    from splitbrain.harness.cli.diagnostics.probing import probe_clusters, build_support_rows
+
+    probed = probe_clusters(["docker"])
+    looked.not_tried = probed["docker"].why
+    left_out = EFFECTS_NEEDING_VOLUME | {"command"}  # we do not own the user's disks, and do not know which command to run
+    possible = [row.fault for row in build_support_rows(probed) if row.cells["docker"][0]]
+    looked.possible = [name for name in possible if find("faults", name).effect not in left_out]
+
+
+async def _inspect_attached(attach: Attach, options: Mapping[str, Any], target: str) -> ProjectReport:
+    async with open_project(attach) as environment:
+        return await _inspect_systems(environment, options, target)
+
+
+async def _inspect_systems(environment: Project | HostServices, options: Mapping[str, Any], target: str = "") -> ProjectReport:
+    """Detect the systems among the containers or hosts, and inspect each one."""
+    # Client libraries may leave failed tasks behind after a refused connection. Their errors have already been reported.
+    asyncio.get_running_loop().set_exception_handler(lambda loop, context: None)
+    known = list(filter(None, [find_system(target, environment.seen)])) if target else detect_systems(environment.seen)
+    found = [await _inspect_system(environment, system, options) for system in known]
+    for system, each in zip(known, found, strict=True):
+        _note_restart_risks(each, [environment.seen[node] for node in system.instances])
+    recognised = {node for system in known for node in system.instances}
+    unknown = [each for node, each in environment.seen.items() if node not in recognised]
+    other_containers = {each.name: describe_undetected(each) for each in unknown} | {each.name: each.why for each in environment.left_out}
+    return ProjectReport(
+        found,
+        other_containers,
+        unknown=unknown,
+        on_restart=[text for each in unknown for text in (each.no_restart, *each.on_restart) if text],
+    )
+
+
+async def _inspect_system(environment: Project | HostServices, system: System, options: Mapping[str, Any]) -> SystemReport:
+    """Describe one system from its containers and from its own answers. Failures are recorded in the report, not raised."""
+    cls = load_target_class(system.target)
+    nodes = [node for node in environment.nodes if node.name in system.instances]
+    rows = [NodeRow(node.name, node.label, system.instances[node.name].role, system.instances[node.name].version) for node in nodes]
+    found = SystemReport(system.target, system.title, rows)
+    deadline = Deadline(INSPECT_TIMEOUT_S)
+    try:
+        declared = get_declared_options(cls)
+        target = cls(read_target_options(cls, {name: value for name, value in options.items() if name in declared}))
+        adopt_instance_options(target, system.instances)
+        found.workloads = [name for name in list_registered("workloads") if supports_workload(target.client_class(), name)]
+        found.workload = next(iter(target.workloads), "")
+        site = await environment.site(system.instances, cls.ports, target.opt)
+        deadline = Deadline(INSPECT_TIMEOUT_S)
+        survey = await deadline.run(call_hook(target.survey, site))
+        if not isinstance(survey, Survey):
+            raise UsageError(f"the survey of {cls.name} returned {type(survey).__name__}", way_out="return a Survey: docs/target-look.md")
+        if not survey.faults and not survey.schedule and system.target not in list_registered("targets"):
+            survey = survey._replace(faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in survey.losing))
+        _apply_survey(found, survey)
+    except SplitbrainError as error:
+        found.wrong, found.way_out = error.seen, error.way_out
+    except TimeoutError:
+        found.wrong, found.way_out = f"it did not answer within {deadline.limit_s:g} s", "see its logs"
+    except (Definite, Indefinite, OSError) as error:
+        found.wrong, found.way_out = f"it does not answer all questions: {str(error) or type(error).__name__}", "see its logs"
+    except Exception as error:
+        if (user_error := to_user_error(error)) is None:
+            raise
+        found.wrong, found.way_out = user_error.seen, user_error.way_out
+    for helper in system.helpers:
+        if not found.wrong and (trouble := await _find_helper_problem(environment, helper)):
+            found.wrong, found.way_out = f"{BROKEN_PREFIX}it needs {helper.title} for failovers, and {trouble}", REPAIR_HINT
+    return found
+
+
+async def _find_helper_problem(environment: Project | HostServices, helper: System) -> str:
+    """Return why a helper system (such as Patroni's etcd) is broken; "" if it works or cannot be queried."""
+    wrong = (await _inspect_system(environment, helper, {})).wrong
+    return wrong.removeprefix(BROKEN_PREFIX) if wrong.startswith(BROKEN_PREFIX) else ""
+
+
+def _apply_survey(found: SystemReport, survey: Survey) -> None:
+    """Copy a target's survey into the system's report."""
+    for row in found.nodes:
+        row.role = survey.roles.get(row.node, row.role)
+        row.version = survey.versions.get(row.node, row.version)
+    found.workload = survey.workload or found.workload
+    found.faults, found.schedule, found.failover_s = list(survey.faults), survey.schedule, survey.failover_s
+    if len(found.nodes) == 1:  # one node has no peers to be partitioned from
+        found.faults = ["clients" if kind == "partition" else kind for kind in found.faults]
+    found.holds, found.losing = survey.holds, {**(ALWAYS_DESTRUCTIVE_FAULTS if survey.holds else {}), **survey.losing}
+    found.warnings, found.answered, found.unsafe = list(survey.warnings), True, bool(survey.unsafe)
+    found.wrong = survey.unsafe or (survey.trouble and f"{BROKEN_PREFIX}{survey.trouble}")
+    found.way_out = found.wrong and (survey.way_out or ("test a copy of it" if survey.unsafe else REPAIR_HINT))
+
+
+def _note_restart_risks(found: SystemReport, containers: Sequence[Container]) -> None:
+    """Remove faults that stop containers from the default faults if some container would not come back."""
+    found.on_restart = [text for each in containers for text in each.on_restart]
+    if why := "; ".join(each.no_restart for each in containers if each.no_restart):
+        found.avoided = dict.fromkeys(RESTARTING_FAULTS, why)
+        found.faults = [kind for kind in found.faults if kind not in found.avoided]
+
+
+def select_only_system(looked: ProjectReport, commands: Sequence[str]) -> SystemReport:
+    """Return the system to test. Raise SetupError if there is none, more than one, or one that cannot be tested now."""
+    if not looked.systems:
+        other_containers = format_exclusions(looked.beside.items())
+        way_out = "splitbrain look … --write mydb.py begins a target for it; docs/write-a-target.md says the rest"
+        raise SetupError(f"Splitbrain recognises no system there: {other_containers}", "nothing was touched", way_out)
+    if len(looked.systems) > 1:
+        system_names = " and ".join(found.system for found in looked.systems)
+        raise SetupError(f"there are {system_names}", "nothing was touched", f"test one: {'; or '.join(commands)}")
+    if looked.systems[0].wrong:
+        raise SetupError(f"{looked.systems[0].system}: {looked.systems[0].wrong}", "nothing was touched", looked.systems[0].way_out)
+    return looked.systems[0]

@@ -1,0 +1,167 @@
+"""The output of `splitbrain fault`: the fault's proof, its current effects, and the remaining time.
+
+It only displays the evidence that the fault backend collected. On a terminal the view is redrawn in place; otherwise each event is printed
+as a line.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files, format_file_names
+from splitbrain.harness.core.util.formatting import escape_line
+
+PROOF_FIELDS = ("offset_ns", "measured", "pids", "was_up", "note", "why")  # fields of a node or pair, shown after in_place if present
+MAX_ROWS_SHOWN = 12
+
+
+class FaultView:
+    """Displays the progress of a manual fault. `text_only` turns off redrawing; `silent` leaves stdout to `--json`."""
+
+    def __init__(self, text_only: bool = False, silent: bool = False) -> None:
+        self.text_only, self.silent = text_only or not sys.stdout.isatty(), silent
+        self._live: Any = None
+        self._result: Any = None
+        self._notes: list[str] = []
+        self.names: Mapping[str, str] = {}  # node -> its container or host name, once known
+
+    def say(self, line: str) -> None:
+        """Print a line for the user."""
+        line = label_nodes(line, self.names)
+        if self.silent:
+            print(line, file=sys.stderr, flush=True)
+        elif self._live is not None:
+            self._notes.append(line)
+        else:
+            print(line, flush=True)
+
+    def show_injection(self, result: Any) -> None:
+        """Show whether the injection took effect."""
+        if self.silent:
+            return
+        if not result.in_place:
+            print(f"{result.fault} is not in place: {label_nodes(result.why, self.names)}", flush=True)
+        elif self.text_only:
+            print(f"{result.fault} is in place, by {result.mechanism}; nodes: {_format_nodes(result)}", flush=True)
+            self._print_rows(format_evidence_rows(result.evidence))
+
+    def _print_rows(self, shown: Sequence[Sequence[str]]) -> None:
+        for row in shown:
+            print(label_nodes("  " + "  ".join(row), self.names), flush=True)
+
+    @contextlib.contextmanager
+    def live_display(self, result: Any, lasts_s: float) -> Iterator[None]:
+        """Show a live panel for the duration of the block, or print one line if redrawing is off."""
+        self._result = result
+        if self.text_only or self.silent:
+            self.say(f"it lasts {lasts_s:g} s; Ctrl-C heals at once")
+            yield
+            return
+        from rich.live import Live
+
+        with Live(self._build_panel([], lasts_s), auto_refresh=False, transient=False) as live:
+            self._live = live
+            try:
+                yield
+            finally:
+                self._live = None
+
+    def show_effects(self, traces: Sequence[str], left_s: float) -> None:
+        """Show the effects that the agent measures now."""
+        if self._live is not None:
+            self._live.update(self._build_panel(traces, left_s), refresh=True)
+
+    def _build_panel(self, traces: Sequence[str], left_s: float) -> Any:
+        from rich.console import Group
+        from rich.panel import Panel
+        from rich.table import Table
+        from rich.text import Text
+
+        table = Table(box=None, pad_edge=False, show_header=False)
+        for row in format_evidence_rows(self._result.evidence)[:MAX_ROWS_SHOWN]:
+            table.add_row(*(Text(label_nodes(cell, self.names)) for cell in row))
+        effect_lines = [Text(f"● {label_nodes(trace, self.names)}", style="red") for trace in traces[:MAX_ROWS_SHOWN]] or [
+            Text("no effect is measured", style="dim")
+        ]
+        notes = [Text(note, style="yellow") for note in self._notes[-4:]]
+        title = f"{self._result.fault} in place by {self._result.mechanism}; {left_s:.0f} s left, Ctrl-C heals at once"
+        return Panel(
+            Group(Text(_format_nodes(self._result), style="dim"), table, *effect_lines, *notes),
+            title=title,
+            title_align="left",
+            border_style="dim",
+        )
+
+    def show_result(self, result: Any) -> None:
+        """Show the result."""
+        if self.silent:
+            return
+        if result.in_place:
+            effect = "it affected the system" if result.exercised else "it did not affect the system (idle nodes?)"
+            print(f"{result.fault} lasted {result.lasted_s:g} s; {effect}", flush=True)
+            self._print_rows(format_evidence_rows(result.heal))
+        for message in result.moved:
+            print(f"an address has changed: {label_nodes(message, self.names)}", flush=True)
+        for message in result.left_behind:
+            print(escape_line(f"left: {message}"), flush=True)
+        files = f"{DAMAGE_REMAINS}: {format_damaged_files(result.damaged, result.nodes)}" if result.damaged else ""
+        if result.healed:
+            rest = [files] * bool(files) + ["not everything is as it was (see above)"] * bool(result.left_behind or result.moved)
+            print(f"healed, but {'; '.join(rest)}" if rest else "healed: nothing is left", flush=True)
+            return
+        print(f"NOT healed: {label_nodes(result.why, self.names)}" + (f"; {files}" if files else "") + "\nWay out: splitbrain heal", flush=True)
+
+
+def _format_nodes(result: Any) -> str:
+    """Return the nodes with their container or host names, as one line."""
+    return ", ".join(f"{node} = {label}" if label != node else node for node, label in result.nodes.items())
+
+
+def format_evidence_rows(evidence: Mapping[str, Any]) -> list[list[str]]:
+    """Return the evidence as table rows: a node or a pair of nodes, followed by what was measured there."""
+    found = []
+    for pair in _get_node_pairs(evidence):
+        found.append([f"{pair['src']} → {pair['dst']}", *_format_proof(pair)])
+    nodes = evidence.get("nodes")
+    for node, proof in nodes.items() if isinstance(nodes, dict) else ():
+        if isinstance(proof, dict) and (cells := _format_proof(proof)):
+            found.append([node, *cells])
+    found += [[node, f"not changed: {why}"] for node, why in (evidence.get("left_whole") or {}).items()]
+    found += [[node, f"struck with it: {', '.join(names)}"] for node, names in (evidence.get("along") or {}).items()]
+    return found
+
+
+def _get_node_pairs(evidence: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    pairs = evidence.get("pairs")
+    return [pair for pair in pairs if isinstance(pair, dict) and "src" in pair] if isinstance(pairs, list) else []
+
+
+def _format_proof(proof: Mapping[str, Any]) -> list[str]:
+    cells = []
+    if proof.get("waits"):
+        cells.append(str(proof["waits"]))
+    elif "in_place" in proof:
+        cells.append("in place" if proof["in_place"] else "NOT in place")
+    if "dropped" in proof:
+        cells.append(f"{proof['dropped']} packets between the nodes dropped")
+    for key in PROOF_FIELDS:
+        value = proof.get(key)
+        if key == "offset_ns" and isinstance(value, int | float):
+            cells.append(f"clock reads {value / 1e9:+.3f} s")
+        elif key == "pids" and isinstance(value, list):
+            cells.append(f"{len(value)} processes")
+        elif key == "was_up" and value is False:
+            cells.append("was down already")
+        elif key == "note" and value:
+            cells.append(str(value))
+        elif key in ("measured", "why") and value:
+            cells.append(f"{key}: {value}")
+    if proof.get("damaged"):
+        cells.append(f"damaged: {format_file_names(proof['damaged'])}")
+    if proof.get("shared"):
+        cells.append(f"the same files: {', '.join(proof['shared'])}")
+    return cells

@@ -1,0 +1,27 @@
+"""Warns when a single-valued option is repeated, as in `--compose a --compose b`.
+
+The last value wins, so that scripts can override a default, but a user who names two projects must see that one is ignored. Numbers and
+folders are overridden silently. Typer's parser records the order of the options.
+"""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from typer.core import TyperCommand
+
+SINGLE_VALUE_OPTIONS = {"compose", "schedule", "workload", "target", "as_"}
+
+
+class RepeatWarningCommand(TyperCommand):
+    """A command that prints which value it uses when a single-valued option is repeated."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Parse as usual, and warn about repeated options."""
+        *_, order = self.make_parser(ctx).parse_args(args=list(args))
+        rest = super().parse_args(ctx, args)
+        for parameter in dict.fromkeys(order):
+            if parameter.name in SINGLE_VALUE_OPTIONS and order.count(parameter) > 1:
+                print(f"{parameter.opts[0]} is given more than once: {ctx.params[parameter.name]} is used", file=sys.stderr)
+        return rest

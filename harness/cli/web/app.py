@@ -1,0 +1,139 @@
+"""The ASGI application behind `splitbrain serve`, built on Starlette.
+
+It lets users search, sort and compare stored runs, and watch a run in progress. Jinja escapes all text. Only stored runs are served, by
+exact name. Requests with an unknown Host header are rejected, so that another website cannot read the store through the user's browser.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import tempfile
+import zipfile
+from collections.abc import Collection, Iterator
+from pathlib import Path
+from typing import Any
+
+import jinja2
+from starlette.applications import Starlette
+from starlette.background import BackgroundTask
+from starlette.concurrency import run_in_threadpool
+from starlette.exceptions import HTTPException
+from starlette.middleware import Middleware
+from starlette.middleware.trustedhost import TrustedHostMiddleware
+from starlette.requests import Request
+from starlette.responses import FileResponse, HTMLResponse, JSONResponse, Response
+from starlette.routing import Route
+
+from splitbrain.harness.cli.web.listing import Listing, format_csv, list_settings, read_live_state, read_stored_results
+from splitbrain.harness.cli.commands.open_command import ensure_report_page
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.masking import mask_bytes
+from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError
+from splitbrain.harness.report.panel import RunData
+from splitbrain.harness.report.summary import build_summary_parts
+from splitbrain.harness.report.text import format_details
+from splitbrain.harness.store.files import iter_masked_blocks, list_regular_files
+
+_ERROR_FIELD = re.compile(rb'"error": ?"(?:[^"\\]|\\.)*"(?=, ?"node":|}\s*$)')
+HEADERS = {"X-Content-Type-Options": "nosniff", "X-Frame-Options": "SAMEORIGIN", "Referrer-Policy": "no-referrer"}
+
+
+def create_app(store: Path, hosts: Collection[str]) -> Starlette:
+    """Create the application for a store. `hosts` lists the accepted values of the Host header."""
+    listing = Listing(store)
+    templates = jinja2.Environment(loader=jinja2.PackageLoader("splitbrain.harness.cli.web", "."), autoescape=True)
+
+    def render(name: str, **values: Any) -> HTMLResponse:
+        return HTMLResponse(templates.get_template(name).render(**values), headers=HEADERS)
+
+    def find_run(request: Request) -> Path:
+        folder = listing.folder(request.path_params["run"])
+        if folder is None:
+            raise HTTPException(404, "no such run is stored")
+        return folder
+
+    async def serve_index(request: Request) -> Response:
+        return render("store.html.jinja", rows=await run_in_threadpool(listing.rows), store=str(store))
+
+    async def serve_report(request: Request) -> Response:
+        folder = find_run(request)
+        if read_stored_results(folder) is None and (await run_in_threadpool(read_live_state, folder))["running"]:
+            return render("running.html.jinja", run=folder.name)
+        try:
+            _reject_outside_links(folder)
+            temporary = await run_in_threadpool(ensure_report_page, folder)
+            return FileResponse(
+                temporary, headers=HEADERS, background=None if temporary.parent == folder else BackgroundTask(temporary.unlink)
+            )
+        except SplitbrainError as error:
+            if isinstance(error, UntrustedCodeError):  # opening a page must never authorize running a stored run's code
+                error.way_out = f"read that code; if you trust it: splitbrain show {shlex.quote(str(folder))} {ALLOW_CODE}"
+            return render("running.html.jinja", run=folder.name, error=str(error))
+
+    async def serve_state(request: Request) -> Response:
+        return JSONResponse(await run_in_threadpool(read_live_state, find_run(request)))
+
+    async def serve_zip(request: Request) -> Response:
+        folder = find_run(request)
+        temporary = await run_in_threadpool(_write_zip, folder)
+        return FileResponse(temporary, filename=f"{folder.name}.zip", headers=HEADERS, background=BackgroundTask(temporary.unlink))
+
+    async def serve_comparison(request: Request) -> Response:
+        sides: list[dict[str, Any]] = []
+        for name in request.query_params.getlist("run")[:2]:
+            folder = listing.folder(name)
+            results = read_stored_results(folder) if folder is not None else None
+            if folder is None or results is None:
+                raise HTTPException(404, "no such run is stored and judged")
+            (verdict, first), *rest = build_summary_parts(results)
+            summary_lines = [(verdict, first.partition(": ")[2]), *rest]
+            sides.append({"name": name, "said": summary_lines, "details": "\n".join(format_details(RunData(results))), "plan": list_settings(folder)})
+        for side, other in zip(sides, reversed(sides), strict=True):
+            side["alone"] = [setting for setting in side["plan"] if setting not in other["plan"]]
+        return render("compare.html.jinja", sides=sides)
+
+    async def serve_csv(request: Request) -> Response:
+        return Response(format_csv(await run_in_threadpool(listing.rows)), media_type="text/csv", headers=HEADERS)
+
+    routes = [
+        Route("/", serve_index),
+        Route("/runs.csv", serve_csv),
+        Route("/compare", serve_comparison),
+        Route("/run/{run}", serve_report),
+        Route("/run/{run}/state", serve_state),
+        Route("/run/{run}/zip", serve_zip),
+    ]
+    return Starlette(routes=routes, middleware=[Middleware(TrustedHostMiddleware, allowed_hosts=list(hosts), www_redirect=False)])
+
+
+def _reject_outside_links(folder: Path) -> None:
+    """Raise UsageError if a run file is a symlink out of the run folder: a page or error message could leak the linked file."""
+    for name in ("plan.toml", "history.jsonl", "events.jsonl"):
+        if not Path(os.path.realpath(folder / name)).is_relative_to(folder.resolve()):
+            raise UsageError(f"{name} of this run is a link to a file outside its folder", way_out="replace the link by a copy")
+
+
+def _write_zip(folder: Path) -> Path:
+    """Write the run folder to a temporary zip file and return its path. Symlinks are skipped, since they may point elsewhere.
+
+    Runs from earlier releases have passwords in URLs. These are masked, except in operation values, which the verdict depends on.
+    """
+    with (
+        tempfile.NamedTemporaryFile(suffix=".zip", delete=False) as temporary,
+        zipfile.ZipFile(temporary, "w", zipfile.ZIP_DEFLATED) as archive,
+    ):
+        for path in list_regular_files(folder):
+            name = f"{folder.name}/{path.relative_to(folder)}"
+            entry = zipfile.ZipInfo.from_file(path, name, strict_timestamps=False)
+            entry.compress_type = zipfile.ZIP_DEFLATED
+            with archive.open(entry, "w") as file:
+                file.writelines(_mask_errors(path) if path.name == "history.jsonl" else iter_masked_blocks(path))
+    return Path(temporary.name)
+
+
+def _mask_errors(history: Path) -> Iterator[bytes]:
+    with history.open("rb") as file:
+        for line in file:
+            yield _ERROR_FIELD.sub(lambda found: mask_bytes(found[0]), line) if b"://" in line else line

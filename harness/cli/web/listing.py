@@ -1,0 +1,182 @@
+"""Reads the data that `splitbrain serve` shows: a table row for each stored run, and the live state of a run in progress.
+
+A store grows to hundreds of runs, each with a results.json of 20 KB, so rows are cached until that file changes. A run counts as running if
+it has not ended and its files changed recently.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import csv
+import io
+import os
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.cli.stored_verdict import read_results
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.check.intervals import describe_value
+from splitbrain.harness.core.masking import mask_option
+from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.report.summary import build_summary_parts
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.files import is_regular_file
+from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.results import Results
+from splitbrain.harness.store.runs import list_stored_runs
+from splitbrain.harness.core.util.formatting import escape_line
+
+FORMULA_PREFIXES = ("=", "+", "-", "@")  # first characters of a spreadsheet formula
+SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown as unresponsive
+TAIL_BYTES = 400_000  # how much of the end of a live history is read
+
+
+class Row(NamedTuple):
+    """One run in the table. `verdict` is valid, invalid, unknown, running or "not judged"; `says` is the verdict's first sentence."""
+
+    name: str
+    when: str
+    target: str
+    workload: str
+    faults: str
+    seed: int
+    verdict: str
+    says: str
+
+
+def format_csv(rows: Iterable[Row]) -> str:
+    """Format the rows as CSV. Cells that a spreadsheet would evaluate as formulas get a leading apostrophe."""
+    written = io.StringIO()
+    table = csv.writer(written)
+    table.writerow(Row._fields)
+    for row in rows:
+        texts = (escape_line(str(cell)) for cell in row)
+        table.writerow([f"'{text}" if text.startswith(FORMULA_PREFIXES) else text for text in texts])
+    return written.getvalue()
+
+
+class Listing:
+    """The table rows of a store, cached by the modification time of each results.json."""
+
+    def __init__(self, store: Path) -> None:
+        self.store = store
+        self._cache: dict[str, tuple[float, Row]] = {}
+
+    def rows(self) -> list[Row]:
+        """Return a row for each run, newest first."""
+        return [self._get_row(folder) for folder in reversed(list_stored_runs(self.store))]
+
+    def folder(self, name: str) -> Path | None:
+        """Return the folder of the run with exactly this name, or None."""
+        return next((folder for folder in list_stored_runs(self.store) if folder.name == name), None)
+
+    def _get_row(self, folder: Path) -> Row:
+        results = folder / "results.json"
+        mtime = results.stat().st_mtime if results.is_file() else 0.0
+        if mtime and folder.name in self._cache and self._cache[folder.name][0] == mtime:
+            return self._cache[folder.name][1]
+        row = _read_row(folder)
+        self._cache[folder.name] = (mtime, row)
+        return row
+
+
+def _read_row(folder: Path) -> Row:
+    try:
+        plan = read_plan(folder / "plan.toml", locate=False)
+        about = (Path(plan.target).name, plan.workload, ", ".join(plan.nemesis) or Path(plan.schedule).name, plan.seed)
+    except (SplitbrainError, OSError):
+        about = ("", "", "", 0)
+    verdict, says = "not judged", ""
+    results = read_stored_results(folder)
+    if results is not None:
+        verdict = "valid" if results.valid is True else "invalid" if results.valid is False else "unknown"
+        with contextlib.suppress(LookupError, TypeError, AttributeError, ValueError):  # one damaged run must not hide the others
+            says = build_summary_parts(results)[0][1].partition(": ")[2]
+    elif is_running(folder):
+        verdict = "running"
+    at = folder.name[:15]
+    when = f"{at[:4]}-{at[4:6]}-{at[6:8]} {at[9:11]}:{at[11:13]}:{at[13:15]}" if at[:8].isdigit() else ""
+    return Row(folder.name, when, *about, verdict, says)
+
+
+def list_settings(folder: Path) -> list[str]:
+    """Return a run's plan as one line per setting, such as `time_limit = 30.0` or `target_options.reads = "serializable"`."""
+    try:
+        plan: dict[str, Any] = mask_option(msgspec.to_builtins(read_plan(folder / "plan.toml", locate=False)))
+    except (SplitbrainError, OSError):
+        return []
+    flat = {name: value for name, value in plan.items() if not isinstance(value, dict) and name != "store"}
+    flat |= {f"{name}.{option}": each for name, value in plan.items() if isinstance(value, dict) for option, each in value.items()}
+    return [f"{name} = {msgspec.json.encode(value, enc_hook=str).decode()}" for name, value in flat.items()]
+
+
+def read_stored_results(folder: Path) -> Results | None:
+    """Return a run's results, or None if it has not been checked."""
+    return read_results(folder)
+
+
+def is_running(folder: Path) -> bool:
+    """Return whether the run has not ended and has written to its files in the last 30 seconds."""
+    events = read_events(folder / "events.jsonl")
+    if not events or any(event.get("phase") == "end" for event in events):
+        return False
+    newest = max((folder / name).stat().st_mtime for name in ("events.jsonl", "history.jsonl") if (folder / name).is_file())
+    return time.time() - newest < 30  # the pid is no help: it may belong to another namespace
+
+
+def read_live_state(folder: Path) -> dict[str, Any]:
+    """Return the live state of a run: phase, elapsed seconds, recent outcomes, responsive nodes and active faults."""
+    events = read_events(folder / "events.jsonl")
+    phases = [event for event in events if event["event"] == "phase"]
+    names = read_node_labels(events)
+    counts: Counter[str] = Counter()
+    last_invoked: dict[Any, int] = {}  # nemesis process -> history index of its latest invocation
+    active: dict[Any, str] = {}  # active faults by that index, which the heal operation refers to
+    last, last_ok = 0, dict[str, int]()  # node -> time of its last successful operation
+    for op in _read_latest_ops(folder / "history.jsonl"):
+        last = max(last, op.get("time", 0))
+        if isinstance(op.get("process"), int):
+            counts[op["type"]] += op["type"] != "invoke"
+            if node := op.get("node"):
+                last_ok[node] = op["time"] if op["type"] == "ok" else last_ok.get(node, -SILENT_NS)
+            continue
+        raw_value = op.get("value")
+        value: dict[str, Any] = raw_value if isinstance(raw_value, dict) else {}
+        if op["type"] == "invoke":
+            last_invoked[op["process"]] = op["index"]
+        elif op["f"] == "heal":
+            healed = value.get("of")
+            active = {} if healed == "all" else {at: text for at, text in active.items() if at != healed}
+        elif op["type"] == "ok" and not value.get("over"):
+            active[last_invoked.get(op["process"], op["index"])] = label_nodes(f"{op['f']} {describe_value(value)}", names)
+    return {
+        "running": is_running(folder),
+        "phase": phases[-1]["phase"] if phases else "preparing",
+        "seconds": round(last / 1e9, 1),
+        "latest": {name: counts[name] for name in ("ok", "fail", "info")},
+        "nodes": {names.get(node, node): last - since < SILENT_NS for node, since in sorted(last_ok.items())},
+        "faults": list(active.values())[-8:],
+    }
+
+
+def _read_latest_ops(path: Path) -> Iterator[dict[str, Any]]:
+    """Yield the last operations of a history that is still being written."""
+    if not is_regular_file(path):
+        return
+    try:
+        with path.open("rb") as file:
+            file.seek(max(0, path.stat().st_size - TAIL_BYTES), os.SEEK_SET)
+            lines = file.read().split(b"\n")[1:-1]
+    except OSError:
+        return
+    for line in lines:
+        try:
+            yield msgspec.to_builtins(msgspec.json.decode(line, type=Op))
+        except (ValueError, RecursionError):
+            continue

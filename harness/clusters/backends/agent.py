@@ -1,0 +1,502 @@
+"""The fault backend for every cluster that can run a fault agent beside its nodes.
+
+The agent makes and verifies partitions, pauses and clock changes. The cluster kills and starts nodes, blocks links in relay mode, and
+locates the nodes (`AgentHost.place`), anew at each injection, because a container's pid and namespace change with each start.
+
+Undoing: every effect is filed under its fault id (`token`) before it is made, so an interrupted injection is still undone. `undo` visits
+each place that may hold an effect: undo functions, disks, relays, the agent, and the nodes held down. `heal` does that for every id, starts
+all nodes and checks that no trace remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
+If the agent dies, its watchdog heals its faults, which are then marked as lost and do not count as exercised.
+
+A fault is exercised if: a partition dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill
+stopped a running service, which stayed down; or a live process still saw the wrong time when a clock fault ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.util.deadlines import measure_slowdown, scale_limit
+from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
+from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, Unsupported
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, Mechanism, Pair
+from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
+from splitbrain.harness.clusters.backends.disks import DiskFaults
+from splitbrain.harness.clusters.backends.kills import Kill, kill_evidence, merge_undo_evidence
+from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentLink, AgentError
+from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
+from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
+from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
+from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
+from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
+
+MAX_AGENT_RESTARTS = 3
+IN_FLIGHT_S = 15.0  # how long the last heal waits for a running injection
+RENEW_EVERY_S = 0.05
+START_RETRY_DELAY_S = 1.0
+LINK_EFFECTS = {  # the mechanism that each link effect needs
+    "delay_ms": "shape:delay",
+    "jitter_ms": "shape:delay",
+    "loss": "shape:loss",
+    "duplicate": "shape:duplicate",
+    "reorder": "shape:reorder",
+    "corrupt": "shape:corrupt",
+    "rate_kbit": "shape:rate",
+}
+UNSUPPORTED_REASON = "not supported by this version"
+
+
+class AgentPlane:
+    """The `FaultPlane` of one run. Call `open` before use and `close` afterwards. `timing` shortens timeouts and leases in tests."""
+
+    def __init__(self, host: AgentHost, emit: Emit, say: Say, timing: Mapping[str, float] | None = None) -> None:
+        self.host, self.emit, self.say, self.timing = host, emit, say, dict(timing or {})
+        self.closing = False
+        self.agent_pids: tuple[int, int] | None = None  # agent and watchdog, in their own pid namespace
+        self._link = AgentLink()
+        self._relay = RelayPartitions(host.links, host.status) if host.links is not None else None
+        self._mechanisms: dict[str, Mechanism] = {}
+        self._in_agent: dict[str, list[str]] = {}  # fault id -> its nodes, while the agent holds its effects
+        self._lost: set[str] = set()  # faults that a watchdog healed because their agent died
+        self._down: dict[str, Kill] = {}
+        self._pending_undo = PendingUndo(emit)
+        self._disks = DiskFaults(self)
+        self._injections = 0  # injections in progress
+        self._stopping = StoppingNodes()
+        self._other_harnesses = OtherHarnesses(host, self._call)
+        self._restarts = 0
+        self._lock = asyncio.Lock()  # one restart at a time
+        self._watcher: asyncio.Task[None] | None = None
+
+    async def open(self) -> None:
+        """Start the agent, probe which faults work here, and emit the `mechanisms` event. Raise SetupError if it does not start."""
+        try:
+            await self._open()
+        except (OSError, AgentGone, AgentError) as error:
+            problem = f"the fault agent did not start: {error}"
+            raise SetupError(problem, "no fault was injected", "splitbrain doctor says what this machine lacks") from error
+        self.emit("mechanisms", {name: msgspec.to_builtins(mechanism) for name, mechanism in self._mechanisms.items()})
+
+    async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
+        link: AgentLink = getattr(self.host, "agent_link", AgentLink)()
+        known = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
+        settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **known, **({"sweep": sweep} if sweep else {})}
+        try:
+            await link.start(self.host.agent_argv())
+            answer = await link.call("open", run=self.host.run_id, **settings, **self.timing)
+        except BaseException:
+            await link.close()
+            raise
+        self._link = link  # only once it answers; until then commands wait for the replacement
+        self.agent_pids = (answer["pid"], answer["watchdog"])
+        self._mechanisms = {effect: Mechanism(effect, **found) for effect, found in answer["mechanisms"].items()}
+        lacks: Mapping[str, str] = getattr(self.host, "lacks", {})
+        self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in lacks.items()})
+        if self._relay is not None:
+            self._mechanisms["links"] = Mechanism("links", self._relay.mechanism)
+            self._mechanisms.update(relay_mechanisms(self._relay.mechanism, getattr(self.host.links, "lossy", False)))
+        self._mechanisms |= {offer.effect: offer for offer in getattr(self.host, "offers", tuple)()}
+        self._watcher = asyncio.create_task(self._watch(self._link))
+
+    async def close(self) -> None:
+        """Make the agent heal everything and exit. This may be called twice."""
+        self.closing = True
+        if self._watcher is not None:
+            self._watcher.cancel()
+        await self._link.close()
+
+    async def mechanisms(self) -> Mapping[str, Mechanism]:
+        """Return effect -> mechanism, as probed at the start."""
+        return self._mechanisms
+
+    async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
+        """Drop packets from the first to the second node of each pair."""
+        async with self._injecting("links"):
+            if self._relay is not None:
+                return await self._relay.cut(token, pairs)
+            return await self._inject_links("links", "cut", token, pairs)
+
+    async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """Stop every process of the nodes until none runs."""
+        async with self._injecting("pause"):
+            return await self._inject("pause", "pause", {"token": token, "nodes": await self._places(nodes)})
+
+    async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
+        """Change the nodes' wall clocks, on top of other faults' changes. The change also applies after a node restarts."""
+        effect = "clock:real" if any(change.real for change in clocks.values()) else "clock"
+        async with self._injecting(effect):
+            changes = {node: msgspec.to_builtins(change) for node, change in clocks.items()}
+            do = "set-clock" if effect == "clock:real" else "skew"
+            return await self._inject(effect, do, {"token": token, "clocks": changes, "nodes": await self._places(clocks)})
+
+    async def renew(self, nodes: Sequence[str]) -> None:
+        """Apply the active faults to the new processes and addresses of nodes that something else restarted."""
+        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        if affected:
+            with contextlib.suppress(AgentError, LostError, OSError):
+                await self._call("renew", nodes=await self._places(affected))
+
+    async def kill(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """Send SIGKILL to all processes of the nodes at once. They stay down until the fault is undone."""
+        async with self._injecting("process"):
+            dependents = dependent_nodes(self.host, nodes)
+            before = await self._places(nodes := [*nodes, *dependents])
+            start = time.monotonic()
+            self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
+            await self._other_harnesses.sync_down_nodes(self.held_down())
+            with self._stopping.mark(nodes):
+                await self.host.kill(nodes)
+            took_ms = (time.monotonic() - start) * 1e3
+            reports, reasons = {}, []
+            for node in nodes:
+                status = await self.host.status(node)
+                reports[node] = {"pids": before[node]["pids"], "in_place": not status.running, "was_up": bool(before[node]["pids"])}
+                if status.running:
+                    reasons.append(f"{node} still runs after SIGKILL: {status.detail or f'processes {list(status.pids)}'}")
+            return kill_evidence("SIGKILL", reports, reasons, took_ms, dependents)
+
+    async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
+        """Send SIGTERM to the nodes' services at once. They stay down until the fault is undone."""
+        async with self._injecting("process"):
+            dependents = dependent_nodes(self.host, nodes)
+            before = await self._places(nodes := [*nodes, *dependents])
+            start = time.monotonic()
+            self._down[token] = Kill({node: bool(before[node]["pids"]) for node in nodes}, start)
+            await self._other_harnesses.sync_down_nodes(self.held_down())
+            with self._stopping.mark(nodes):
+                late = await self.host.stop(nodes, limit_s)
+            took_ms = (time.monotonic() - start) * 1e3
+            reports, reasons = {}, [f"{node} did not end within {limit_s:g} s of SIGTERM, and was killed" for node in late]
+            for node in nodes:
+                running = (await self.host.status(node)).running
+                pids = before[node]["pids"]
+                ended = {"in_place": not running and node not in late, "graceful": node not in late}
+                reports[node] = {"pids": pids, "was_up": bool(pids), **ended}
+                reasons += [f"{node} still runs after SIGTERM and SIGKILL"] if running else []
+            return kill_evidence("SIGTERM", reports, reasons, took_ms, dependents)
+
+    def owe(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
+        """Register a function to call when the fault is undone. Until then, services on `leaving` nodes may exit on their own."""
+        self._pending_undo.register(token, undo, leaving)
+
+    async def _restart_exited(self, token: str) -> list[Evidence]:
+        """Start the services that exited under a fault. Only later exits are findings, since Docker may report exits late."""
+        held = self.held_down()
+        ended = [node for node in self._pending_undo.allowed_to_exit(token) if node not in held and await has_exited(self.host, node)]
+        started = await self._start(ended) if ended else None
+        self._pending_undo.forget(token)
+        return [{"exercised": True, "in_place": started["in_place"], "started_again": sorted(started["nodes"])}] if started else []
+
+    async def start(self, nodes: Sequence[str]) -> Evidence:
+        """Start services that are down, whatever killed them."""
+        for kill in self._down.values():
+            for node in nodes:
+                kill.nodes.pop(node, None)
+        return await self._start(nodes)
+
+    async def shape(self, token: str, pairs: Sequence[Pair], **quality: Any) -> Evidence:
+        """Degrade the link from the first to the second node of each pair."""
+        effects = [LINK_EFFECTS[name] for name, value in quality.items() if value and name in LINK_EFFECTS] or ["shape:delay"]
+        async with contextlib.AsyncExitStack() as every:
+            for effect in effects:
+                await every.enter_async_context(self._injecting(effect))
+            if self._relay is not None:
+                return await self._relay.shape(token, pairs, quality)
+            return await self._inject_links(effects[0], "shape", token, pairs, quality=quality)
+
+    async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
+        """Block and unblock these pairs repeatedly, timed by the agent."""
+        async with self._injecting("flap"):
+            return await self._inject_links("flap", "flap", token, pairs, down_s=down_s, up_s=up_s)
+
+    async def reset(self, token: str, pairs: Sequence[Pair]) -> Evidence:
+        """Reset all open TCP connections between these nodes, once."""
+        async with self._injecting("reset"):
+            if self._relay is not None:
+                return await self._relay.shapes.reset(pairs)
+            evidence = await self._inject_links("reset", "reset", token, pairs)
+            self._in_agent.pop(token, None)
+            return evidence
+
+    async def dns(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """Drop name servers' answers to these nodes."""
+        async with self._injecting("dns"):
+            found = await select_networks(nodes, self._places)
+            return found.annotate(await self._inject("dns", "dns", {"token": token, "nodes": found.places}))
+
+    async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
+        """Limit resources of the nodes' processes."""
+        (effect,) = (f"limit:{name}" for name in limits)
+        async with self._injecting(effect):
+            return await self._inject(effect, "limit", {"token": token, "limits": limits, "nodes": await self._places(nodes)})
+
+    async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
+        """Inject a disk fault on the nodes."""
+        (effect,) = (f"disk:{name}" for name in what)
+        async with self._injecting(effect):
+            ((name, how),) = what.items()
+            return {"mechanism": self._mechanisms[effect].name, **await self._disks.inject(token, nodes, name, how)}
+
+    async def settle_disks(self) -> None:
+        """Sync the nodes' disks, so that a power fault loses only later data."""
+        await self._disks.flush()
+
+    async def undo(self, token: str) -> Evidence:
+        """Undo all effects of one fault. Return evidence of whether it was exercised and is now gone."""
+        parts = await self._pending_undo.run_undo(token)
+        if token in self._disks.dead:
+            parts.append(await self._disks.undo(token))
+        if self._relay is not None and self._relay.holds(token):
+            parts.append(await self._relay.undo(token))
+        if token in self._in_agent:
+            parts.append(await self._undo_in_agent(token))
+        if token in self._lost:
+            self._lost.discard(token)
+            parts.append({"exercised": False, "in_place": True, "why": "the fault agent was lost; its watchdog healed this fault early"})
+        if token in self._down:
+            parts.append(await self._undo_kill(token))
+        parts += await self._disks.end_allowed_exits(token)
+        parts += await self._restart_exited(token)
+        return merge_undo_evidence(parts)
+
+    async def heal(self, closing: bool = False) -> Evidence:
+        """Undo everything, start all nodes, and check that nothing is left."""
+        self.closing = self.closing or closing
+        deadline = time.monotonic() + scale_limit(IN_FLIGHT_S)
+        # An injection that is still in progress could take effect after its undo.
+        while self._injections and time.monotonic() < deadline:
+            await asyncio.sleep(0.01)
+        held = self._pending_undo.tokens
+        held += [*self._in_agent, *self._lost, *self._down, *self._disks.tokens, *(self._relay.tokens if self._relay is not None else ())]
+        ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # undo functions need a working target: last
+        with_undo_function = {
+            token for token in ordered if self._pending_undo.has_undo(token)
+        }  # their failures are the target's, not "ours"
+        results, ours = {}, []
+        for token in ordered:
+            try:
+                results[token] = await self.undo(token)
+            except (SplitbrainError, OSError, TimeoutError) as error:  # continue with everything else, including nodes that are down
+                ours.append(str(error).partition("\n")[0] or type(error).__name__)
+        try:
+            await self._call("heal")
+        except (AgentError, LostError) as error:
+            ours.append(str(error))
+        started = await self._start(names := [node.name for node in self.host.nodes])
+        reasons = {token: str(each["why"]) for token, each in results.items() if each.get("why") and not each["in_place"]}
+        ours += [why for token, why in reasons.items() if token not in with_undo_function]
+        ours += await self.traces()
+        left = [*ours, *(why for token, why in reasons.items() if token in with_undo_function)]
+        left += [f"{node} did not start" for node, found in started["nodes"].items() if not found["in_place"]]
+        others = await self._other_harnesses.active_faults(await self._places(names))
+        return {"healed": not left, "left": left, "ours": ours, "tokens": results, "damaged": self._disks.damaged, "others": others}
+
+    async def traces(self) -> list[str]:
+        """Describe all effects that are still active."""
+        found = [f"{node} is killed" for kill in self._down.values() for node in kill.nodes] + self._disks.traces()
+        if self._relay is not None:
+            found += self._relay.traces()
+        try:
+            found += (await self._call("traces"))["traces"]
+        except (AgentError, LostError) as error:
+            found.append(str(error))
+        return found
+
+    @contextlib.asynccontextmanager
+    async def _injecting(self, effect: str) -> AsyncIterator[None]:
+        mechanism = self._mechanisms.get(effect, Mechanism(effect, works=False, why=UNSUPPORTED_REASON))
+        if not mechanism.works:
+            raise Unsupported(mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""))
+        if self.closing:
+            raise Unsupported("the run is being healed, so no more faults are injected")
+        self._injections += 1
+        try:
+            yield
+        finally:
+            self._injections -= 1
+
+    async def _inject(self, effect: str, do: str, request: dict[str, Any]) -> Evidence:
+        self._in_agent[request["token"]] = list(request["nodes"])
+        self._pending_undo.allow_exits_for(request["token"], effect, list(request["nodes"]))
+        try:
+            evidence = await self._call(do, **request)
+        except AgentError as error:
+            return {"mechanism": self._mechanisms[effect].name, "in_place": False, "why": str(error)}
+        if request["token"] in self._lost:  # the agent was replaced just before the call, so the new one holds the fault
+            self._lost.discard(request["token"])
+            self._in_agent[request["token"]] = list(request["nodes"])
+        return evidence
+
+    async def _undo_in_agent(self, token: str) -> Evidence:
+        try:
+            results = await self._call("undo", token=token)
+        except AgentError as error:
+            return {"exercised": False, "in_place": False, "why": str(error)}
+        if token in self._lost:  # the agent died during this call
+            self._lost.discard(token)
+            return {"exercised": False, "in_place": True, "why": "the fault agent was lost; its watchdog healed this fault early"}
+        self._in_agent.pop(token, None)
+        return results
+
+    async def _undo_kill(self, token: str) -> Evidence:
+        kill = self._down.pop(token)
+        held = {node for other in self._down.values() for node in other.nodes}
+        mine = [node for node in kill.nodes if node not in held]
+        stayed = {node: not (await self.host.status(node)).running for node in mine}
+        evidence = await self._start(mine) if mine else {"nodes": {}, "in_place": True}
+        stay = {node: {"was_up": was_up, "stayed_down": stayed.get(node, True)} for node, was_up in kill.nodes.items()}
+        return {
+            **evidence,
+            "exercised": any(each["was_up"] and each["stayed_down"] for each in stay.values()),
+            "killed": stay,
+            "lasted_s": round(time.monotonic() - kill.since, 3),
+        }
+
+    async def _start(self, nodes: Sequence[str]) -> Evidence:
+        """Start the nodes that are down. On shared nodes try twice, since another harness may kill one in the meantime."""
+        started = await self._start_now(nodes)
+        ended = [node for node, found in started["nodes"].items() if not found["in_place"]]
+        if ended and getattr(self.host, "shared", False):
+            await asyncio.sleep(START_RETRY_DELAY_S)
+            started["nodes"].update((await self._start_now(ended))["nodes"])
+        return {**started, "in_place": all(found["in_place"] for found in started["nodes"].values())}
+
+    async def _start_now(self, nodes: Sequence[str]) -> Evidence:
+        """Start the nodes that are down. The agent applies their active faults while the processes start, not afterwards."""
+        await self._stopping.wait_for(nodes)
+        nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
+        held = await self._other_harnesses.sync_down_nodes(self.held_down())
+        was_running = {node: (await self.host.status(node)).running for node in nodes}
+        waits = dict.fromkeys((node for node in self._disks.dead_nodes() if not was_running.get(node, True)), "its disk")  # until mounted
+        waits |= {node: holder for node, holder in held.items() if not was_running.get(node, True)}
+        nodes = [node for node in nodes if node not in waits]
+        starting = asyncio.ensure_future(self.host.start([node for node in nodes if not was_running[node]]))
+        affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
+        try:
+            while affected and not starting.done():
+                await asyncio.wait({starting}, timeout=RENEW_EVERY_S)
+                with contextlib.suppress(AgentError, OSError):
+                    await self._call("renew", nodes=await self._places(affected))
+        finally:
+            await starting
+        if affected:
+            with contextlib.suppress(AgentError):
+                await self._call("renew", nodes=await self._places(affected))
+        reports: dict[str, Any] = {
+            node: {"pids": [], "started": False, "in_place": True, "waits_for": what, "note": f"it stays down, waiting for {what}"}
+            for node, what in sorted(waits.items())
+        }
+        for node in nodes:
+            status = await self.host.status(node)
+            reports[node] = {"pids": list(status.pids), "started": not was_running[node], "in_place": status.running, **status.notes}
+        return {"nodes": reports}
+
+    async def _inject_links(self, effect: str, do: str, token: str, pairs: Sequence[Pair], **more: Any) -> Evidence:
+        """Have the agent inject a fault on the links that only nodes use. Raise Unsupported if there are none."""
+        found = await select_links(pairs, self._places)
+        asked = {"token": token, "pairs": [list(pair) for pair in found.pairs], **more, "nodes": found.places}
+        return found.annotate(await self._inject(effect, do, asked))
+
+    async def _places(self, nodes: Sequence[str] | set[str] | Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+        ordered = sorted(nodes)
+        places = await asyncio.gather(*(self.host.place(node) for node in ordered))
+        return {
+            node: {
+                "pids": list(place.pids),
+                "netns": place.netns,
+                "addresses": [list(pair) for pair in place.addresses],
+                "bridges": dict(place.bridges),
+                **{key: getattr(place, key) for key in ("root", "data", "disk", "device", "mounts", "not_its", "mates", "besides")},
+            }
+            for node, place in zip(ordered, places, strict=True)
+        }
+
+    # The methods that disk faults use.
+
+    async def ask(self, do: str, **fields: Any) -> Evidence:
+        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
+        return await self._call(do, **fields)
+
+    async def read(self, do: str, **fields: Any) -> Evidence:
+        """Send a read-only command, without using up one of the limited agent restarts. Raise `Refused` or `AgentGone`."""
+        return await self._link.call(do, **fields)
+
+    async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
+        """Send a command whose effect lasts until the agent undoes it."""
+        return await self._inject(effect, do, asked)
+
+    async def places(self, nodes: Sequence[str]) -> dict[str, dict[str, Any]]:
+        """Return the nodes' current processes, namespaces and addresses."""
+        return await self._places(nodes)
+
+    def let_go(self, token: str) -> None:
+        """Record that the agent holds no effect of this fault."""
+        self._in_agent.pop(token, None)
+
+    async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
+        """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
+        self._down[token] = Kill(dict.fromkeys(nodes, True), time.monotonic())
+        await self._other_harnesses.sync_down_nodes(self.held_down())
+
+    async def start_again(self, nodes: Sequence[str]) -> Evidence:
+        """Start these nodes, except those that a fault keeps down."""
+        held = self.held_down()
+        return await self._start([node for node in nodes if node not in held])
+
+    def held_down(self) -> set[str]:
+        """Return the nodes that a fault keeps down."""
+        return {node for kill in self._down.values() for node in kill.nodes}
+
+    async def _call(self, do: str, **fields: Any) -> Evidence:
+        """Send a command to the agent, first replacing it if it has died. Raise `Refused` or LostError."""
+        if self._link.gone.is_set():
+            await self._replace_agent()
+        try:
+            return await self._link.call(do, **fields)
+        except AgentGone as error:
+            await self._replace_agent()
+            if do in ("heal", "traces", "undo", "renew"):  # safe to repeat: a new agent holds no faults
+                return await self._link.call(do, **fields)
+            raise LostError(f"{error}, during the command {do}", "its watchdog undoes its faults", "splitbrain heal") from error
+
+    async def _replace_agent(self) -> None:
+        """Start a new agent in place of a dead one, and mark the dead one's faults as lost."""
+        async with self._lock:
+            if not self._link.gone.is_set():
+                return
+            self._mark_lost()
+            self._restarts += 1
+            if self._restarts > MAX_AGENT_RESTARTS:
+                raise LostError(f"the fault agent was lost {self._restarts} times", "its watchdog undoes its faults", "splitbrain heal")
+            await self._link.close()
+            try:
+                places = await self._places([node.name for node in self.host.nodes])
+                await self._open(sweep={node: place["pids"] for node, place in places.items()})
+                await self._other_harnesses.sync_down_nodes(self.held_down())
+            except (OSError, AgentGone, AgentError) as error:
+                raise LostError(
+                    f"the fault agent was lost and does not start again: {error}", "its watchdog undoes its faults", "splitbrain heal"
+                ) from error
+
+    async def _watch(self, link: AgentLink) -> None:
+        """Notice the agent's death at once, even if no command is pending."""
+        await link.gone.wait()
+        if not self.closing:
+            self.emit("agent-lost", {"says": link.exit_message(), "tokens": list(self._in_agent)})
+            self.say(f"{link.exit_message()}; its watchdog heals, and a new agent takes over")
+            try:
+                await self._replace_agent()  # now: the watchdog may be dead too, and the faults must not last until the next command
+            except SplitbrainError as error:
+                self.say(str(error))
+        if self._link is link:  # otherwise a new agent may already hold faults
+            self._mark_lost()
+
+    def _mark_lost(self) -> None:
+        self._lost |= set(self._in_agent)
+        self._in_agent.clear()

@@ -1,0 +1,292 @@
+"""Disk faults: coordinates the fault agent's work on disks and files with killing and starting nodes.
+
+A power fault has three steps: the agent stops the processes and shuts the disks down, the cluster kills the nodes, and the agent remounts
+the disks. A disk stays shut down until it is remounted, even if the agent is lost in between. So the undo record (`dead`) is kept here and
+not in the agent, and a disk is entered in it before the agent is asked to shut it down.
+
+Damage (flipped bits, truncated or overwritten files) is never undone; `damaged` lists the files. A majority of the nodes must keep its
+data, or else data loss would be the fault's doing and not the system's. So over the whole run at most a minority is damaged, except on
+request or in the helix layout, which damages different parts on each node. A file that several nodes share counts for each of them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping, Sequence
+from typing import Any, Protocol
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
+from splitbrain.harness.core.errors import LostError, Unsupported
+from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge_damaged_files
+from splitbrain.harness.clusters.backends.agent_link import AgentError
+from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
+
+EFFECTS_NEEDING_VOLUME = frozenset({"disk:power", "disk:eio", "disk:full", "disk:slow"})  # effects that need a separate file system for each node
+# Why a node may exit under each effect. A power fault is included: if it fails halfway, nodes run on dead disks until the remount.
+EXIT_REASONS = {"power": "its disk is dead", "eio": "its disk is dead", "full": "its disk is full", "damage": "its files were damaged"}
+MAX_REMOUNT_ERRORS = 2
+BUSY_TIMEOUT_S = 20.0  # how long a disk may stay busy, on a machine where containers end slowly
+
+
+class DiskFaultBackend(Protocol):
+    """What disk faults need from the fault backend that they belong to."""
+
+    host: AgentHost
+    emit: Emit
+
+    async def ask(self, do: str, **fields: Any) -> Evidence:
+        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
+        ...
+
+    async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
+        """Send a command whose effect lasts until the agent undoes it."""
+        ...
+
+    async def places(self, nodes: Sequence[str]) -> dict[str, dict[str, Any]]:
+        """Return the nodes' current processes, namespaces and addresses."""
+        ...
+
+    def let_go(self, token: str) -> None:
+        """Record that the agent holds no effect of this fault."""
+        ...
+
+    async def hold_down(self, token: str, nodes: Sequence[str]) -> None:
+        """Record that these nodes, which the caller is about to kill, stay down until the fault is undone."""
+        ...
+
+    async def start_again(self, nodes: Sequence[str]) -> Evidence:
+        """Start these nodes, except those that a fault keeps down."""
+        ...
+
+    def held_down(self) -> set[str]:
+        """Return the nodes that a fault keeps down."""
+        ...
+
+
+class DiskFaults:
+    """The disk faults of one run."""
+
+    def __init__(self, plane: DiskFaultBackend) -> None:
+        self._backend = plane
+        self.dead: dict[str, dict[str, Any]] = {}  # fault id -> node -> its location when its disk was shut down
+        self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
+        self.damaged: dict[str, list[str]] = {}  # node -> its files
+        self._damaged_nodes: set[str] = set()  # nodes that count against the minority limit
+        self._helix = False
+
+    async def inject(self, token: str, nodes: Sequence[str], name: str, how: Mapping[str, Any]) -> Evidence:
+        """Inject one disk effect. Effects that need a process skip the nodes that have none."""
+        if name == "damage":
+            return await self._damage(token, nodes, dict(how))
+        places = await self._backend.places(nodes)
+        up = {node: place for node, place in places.items() if place["pids"]}
+        down = sorted(set(places) - set(up))
+        if not up:
+            return {
+                "in_place": False,
+                "nodes": {node: {"pids": []} for node in down},
+                "why": f"no process on {', '.join(down)}: down already",
+            }
+        if name in EXIT_REASONS:
+            self._allow_exits(token, list(up), name)
+        if name in ("power", "eio"):
+            self.dead[token] = dict(up)  # assume the worst: an agent that dies in this call may have shut them all down
+        evidence = await self._backend.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(how)}, "nodes": up})
+        if name in ("power", "eio"):
+            self._backend.let_go(token)  # there is nothing for the agent to undo
+            reports = evidence.get("nodes", {})
+            died = {node: {**place, "open_files": reports.get(node, {}).get("open_files", 0)} for node, place in up.items()}
+            self.dead[token] = {node: place for node, place in died.items() if not reports or reports[node].get("returned") == 0}
+            if not self.dead[token]:
+                del self.dead[token]
+        if name == "power" and evidence["in_place"]:
+            evidence = await self._cut_power(token, up, evidence)
+        return {**evidence, "left_out": down} if down else evidence
+
+    async def _cut_power(self, token: str, up: dict[str, Any], evidence: Evidence) -> Evidence:
+        """Finish a power fault: kill the stopped processes and remount the disks. The nodes stay down until it is undone."""
+        start = time.monotonic()
+        await self._backend.hold_down(token, list(up))
+        await self._backend.host.kill(list(up))
+        killed_ms = (time.monotonic() - start) * 1e3
+        results, reasons = await self._remount(token)
+        for node, found in results.items():
+            evidence["nodes"][node].update(found)
+        evidence["killed_ms"] = round(killed_ms, 1)
+        return {**evidence, "in_place": False, "why": "; ".join(reasons)} if reasons else evidence
+
+    async def _remount(self, token: str) -> tuple[dict[str, Any], list[str]]:
+        """Remount the fault's dead disks while their nodes are down. Return node -> result, and the reasons for failures."""
+        dead = self.dead.get(token, {})
+        results: dict[str, Any] = {}
+        lost: list[str] = []
+        deadline = time.monotonic() + scale_limit(BUSY_TIMEOUT_S)
+        while dead and len(lost) < MAX_REMOUNT_ERRORS:
+            try:
+                found = (await self._backend.ask("disk_revive", token=token, nodes=dead))["nodes"]
+            except (AgentError, LostError) as error:  # a dead agent is replaced, and mounting does not need its state
+                lost.append(str(error).partition("\n")[0])
+                continue
+            results.update(found)
+            for node in [node for node, each in found.items() if each["in_place"]]:
+                dead.pop(node)
+            if time.monotonic() > deadline or not any(each.get("busy") for each in found.values()):
+                break
+        if not dead:
+            self.dead.pop(token, None)
+        reasons = [str(each["why"]) for each in results.values() if each.get("why")]
+        return results, reasons or (lost[-1:] if dead else [])
+
+    async def undo(self, token: str) -> Evidence:
+        """Restore dead disks: kill their nodes, remount the disks and start the nodes.
+
+        The fault was exercised if a node had files open on its disk when that was shut down, or exited on its own.
+        """
+        dead = dict(self.dead[token])
+        held = self._backend.held_down()
+        ended = [node for node in dead if node not in held and not (await self._backend.host.status(node)).running]
+        await self._backend.host.kill(list(dead))
+        results, reasons = await self._remount(token)
+        started = await self._backend.start_again([node for node in dead if node not in self.dead.get(token, {})])
+        nodes = {node: {**results.get(node, {}), **started["nodes"].get(node, {}), "ended_by_itself": node in ended} for node in dead}
+        exercised = bool(ended) or any(place.get("open_files") for place in dead.values())
+        evidence = {"exercised": exercised, "in_place": not reasons and started["in_place"], "nodes": nodes}
+        return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
+
+    async def _damage(self, token: str, nodes: Sequence[str], how: dict[str, Any]) -> Evidence:
+        """Damage files, either with the services running, or with them killed until the fault is undone."""
+        names = [node.name for node in self._backend.host.nodes]
+        self._require_intact_majority(nodes, how, names)
+        dependents = dependent_nodes(self._backend.host, nodes) if how["service"] == "down" else {}
+        slots = {node: number for number, node in enumerate(names)}
+        what = {**how, "slots": slots, "nodes": len(names), "most": max(1, (len(names) - 1) // 2)}
+        start = time.monotonic()
+        places = await self._backend.places(nodes)
+        down = sorted(node for node, place in places.items() if not place["pids"])
+        reachable = {node: place for node, place in places.items() if place["pids"] or not place["root"]}
+        if not reachable:
+            return {
+                "in_place": False,
+                "nodes": {node: {"pids": []} for node in down},
+                "why": f"no process on {', '.join(down)}: down already",
+            }
+        if describe_folders := getattr(self._backend.host, "whose", None):  # attached containers may write to files that belong to others
+            for node, folders in (await describe_folders(list(reachable))).items():
+                reachable[node]["whose"] = folders
+        try:
+            opened = (await self._backend.ask("disk_open", token=token, nodes=reachable, what=what))["nodes"]
+            if refused := {node: each["refused"] for node, each in opened.items() if each.get("refused")}:
+                labels = {node.name: f"{node.name} ({node.label})" if node.label else node.name for node in self._backend.host.nodes}
+                raise Unsupported("; ".join(f"{labels[node]}: {why}" for node, why in refused.items()))
+            reasons = [each["why"] for each in opened.values() if each.get("why")]
+            if reasons:
+                return {
+                    "in_place": False,
+                    "nodes": {node: {**each, "pids": reachable[node]["pids"]} for node, each in opened.items()},
+                    "why": "; ".join(reasons),
+                }
+            await self._check_shared_files(token, opened, how, names)
+            self._helix = self._helix or how["layout"] == "helix"
+            self._allow_exits(token, list(reachable), "damage")
+            await asyncio.sleep(float(how["age"]) if how["kind"] == "restore" else 0)
+            if how["service"] == "down":
+                to_kill = [*reachable, *dependents]
+                await self._backend.hold_down(token, [node for node in to_kill if node not in down])
+                await self._backend.host.kill(to_kill)
+            evidence = await self._apply_damage(token, reachable, what)
+        except AgentError as error:
+            return {"in_place": False, "why": str(error), "nodes": {}}
+        for node, found in evidence["nodes"].items():
+            found.update({"shared": opened[node]["shared"]} if opened[node].get("shared") else {})
+        exact = {node: [each["act"] for each in found["damage"] if each["changed"]] for node, found in evidence["nodes"].items()}
+        took_ms = round((time.monotonic() - start) * 1e3, 2)
+        return {**evidence, "mechanism": "writes to the node's files", "replay": {"exact": exact}, "took_ms": took_ms}
+
+    async def _apply_damage(self, token: str, places: Mapping[str, Any], what: Mapping[str, Any]) -> Evidence:
+        """Damage the files that the agent has opened, and record which they were."""
+        try:
+            evidence: Evidence = dict(await self._backend.ask("disk", token=token, what={"damage": what}, nodes=places))
+        except LostError:
+            await self._record_damage(
+                {node: [f"some matching {what['files']} (the fault agent was lost before it reported which)"] for node in places}
+            )
+            raise
+        await self._record_damage(damaged_by(evidence))
+        return evidence
+
+    async def _record_damage(self, files: Mapping[str, Sequence[str]]) -> None:
+        """Record damaged files here, and with the cluster for `splitbrain heal` in case this process is killed."""
+        self.damaged = merge_damaged_files([self.damaged, files])
+        if files and (note := getattr(self._backend.host, "note_damage", None)):
+            await note(files)
+
+    async def _check_shared_files(self, token: str, opened: Mapping[str, Any], how: Mapping[str, Any], names: Sequence[str]) -> None:
+        """Apply the minority limit to all nodes that share the opened files, and count them as damaged."""
+        by_label = {node.label: node.name for node in self._backend.host.nodes}
+        reached = {by_label[name] for each in opened.values() for name in each.get("shared", ()) if name in by_label}
+        try:
+            if reached - set(opened) and how.get("judged", True):
+                self._require_intact_majority(sorted(reached | set(opened)), how, names, ", which share these files,")
+            if reached and how["layout"] == "helix" and not how["majority_too"]:
+                shared = ", ".join(sorted(reached | set(opened)))
+                raise Unsupported(f"{shared} share these files, but the helix layout needs separate copies: use layout = any")
+        except Unsupported:
+            await self._backend.ask("disk_close", token=token)
+            raise
+        self._damaged_nodes |= reached | set(opened)
+
+    def _require_intact_majority(self, nodes: Sequence[str], how: Mapping[str, Any], names: Sequence[str], who: str = "") -> None:
+        """Raise Unsupported unless a majority keeps intact data after these nodes are damaged."""
+        if how["majority_too"]:
+            return
+        max_damaged = (len(names) - 1) // 2
+        affected = self._damaged_nodes | set(nodes)
+        if how["layout"] == "helix":
+            if self._damaged_nodes and not self._helix:
+                raise Unsupported(
+                    f"the files of {', '.join(sorted(self._damaged_nodes))} are already damaged, and the helix layout could hit them again"
+                )
+        elif self._helix or len(affected) > max_damaged:
+            before = f"{', '.join(sorted(self._damaged_nodes)) or 'no node'} so far"
+            raise Unsupported(
+                f"{', '.join(sorted(nodes))}{who} besides {before} would be more than a minority ({max_damaged} of {len(names)}) with damaged "
+                "files in this run, so a data loss could be the fault's own; target the same nodes, or use "
+                "majority_too = true (by hand: -p majority_too=true)"
+            )
+
+    async def flush(self) -> None:
+        """Sync the data written during set-up; call this before the first fault."""
+        nodes = [node.name for node in self._backend.host.nodes]
+        await self._backend.ask("disk_flush", nodes=await self._backend.places(nodes))
+
+    def _allow_exits(self, token: str, nodes: list[str], name: str) -> None:
+        """Allow these services to exit on their own during this effect, which is correct behaviour."""
+        self._allowed_exits[token] = nodes, name
+        self._backend.emit("may-exit", {"token": token, "nodes": nodes, "why": EXIT_REASONS[name], "for_good": name == "damage"})
+
+    async def end_allowed_exits(self, token: str) -> list[Evidence]:
+        """Start the services that exited under a fault that is now undone. Later exits are findings."""
+        if token not in self._allowed_exits:
+            return []
+        nodes, name = self._allowed_exits.pop(token)
+        ended = [node for node in nodes if not (await self._backend.host.status(node)).running]
+        started = await self._backend.start_again(ended)
+        self._backend.emit("may-exit-no-more", {"token": token, "nodes": nodes})
+        results = {"ended_by_themselves": sorted(started["nodes"])} if started["nodes"] else {}
+        return [{"exercised": name == "damage", "in_place": started["in_place"], **results}]
+
+    @property
+    def tokens(self) -> list[str]:
+        """The ids of the faults with disk effects to undo."""
+        return [*self.dead, *self._allowed_exits]
+
+    def dead_nodes(self) -> set[str]:
+        """Return the nodes whose disk is dead, and which would fail if they were started now."""
+        return {node for nodes in self.dead.values() for node in nodes}
+
+    def traces(self) -> list[str]:
+        """Describe the dead disks."""
+        return [f"the disk of {node} is dead" for nodes in self.dead.values() for node in nodes]

@@ -1,0 +1,103 @@
+"""Selects the links that a network fault can affect.
+
+Containers that share a network namespace have the same addresses, so a fault on one affects all of them, and all are reported. Containers
+without a network of their own are skipped. Neither a container on its host's network, nor a pair with no network in common, may prevent the
+fault on the other links. A node's `Place` says whose network it uses.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.clusters.backends.client_names import involves_clients
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
+
+Places = dict[str, dict[str, Any]]
+
+
+class LinkSelection(NamedTuple):
+    """The ordered pairs that a fault can affect, their nodes' locations, and what to report.
+
+    left_whole  node -> why none of its requested links can be affected
+    along       node -> the nodes and other containers that have the same addresses
+    """
+
+    pairs: list[Pair]
+    places: Places
+    left_whole: Mapping[str, str]
+    along: Mapping[str, Sequence[str]]
+
+    def annotate(self, evidence: Evidence) -> Evidence:
+        """Return the evidence with the skipped nodes and the additionally affected containers added."""
+        skipped_field: Evidence = {"left_whole": dict(self.left_whole)} if self.left_whole else {}
+        return {**evidence, **skipped_field, **({"along": {node: list(names) for node, names in self.along.items()}} if self.along else {})}
+
+
+async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Awaitable[Places]]) -> LinkSelection:
+    """Select the requested pairs that can be affected, extended to nodes that share their addresses. Raise Unsupported if none can."""
+    requested = sorted(set(pairs))
+    if involves_clients(requested):
+        raise Unsupported("only a run's own clients can be cut off, and here there are none")
+    places = await places_of({node for pair in requested for node in pair})
+    mates = {node: [node, *place["mates"]] for node, place in places.items()}
+    if more := {mate for each in mates.values() for mate in each} - set(places):
+        places.update(await places_of(more))
+    eligible = {
+        (a, b)
+        for a, b in requested
+        if not places[a]["not_its"] and not places[b]["not_its"] and b not in mates[a] and _share_network(places[a], places[b])
+    }
+    affected = sorted({(a, b) for source, destination in eligible for a in mates[source] for b in mates[destination]})
+    ends = {node for pair in affected for node in pair}
+    skipped = {node: _skip_reason(node, requested, places, mates) for pair in requested for node in pair if node not in ends}
+    if not affected:
+        nothing = "; ".join(
+            sorted({f"{min(pair)} and {max(pair)} share no network, so there is no link between them" for pair in requested})
+        )
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or nothing)
+    return LinkSelection(
+        affected, {node: places[node] for node in sorted(ends)}, {node: why for node, why in skipped.items() if why}, _namespace_groups(places, ends)
+    )
+
+
+def dependent_nodes(host: Any, nodes: Sequence[str]) -> dict[str, str]:
+    """Return the other nodes that go down with these, with the reasons. Raise Unsupported if a container that is not a node would."""
+    find = getattr(host, "fall_with", None)  # only containers share namespaces
+    found, others = find(nodes) if find is not None else ({}, {})
+    if others:
+        reasons = "; ".join(f"{name} would end too: {why}, but it is not a node" for name, why in others.items())
+        raise Unsupported(f"{reasons}. Include it (--service, --containers), and both are ended and started")
+    return dict(found)
+
+
+async def select_networks(nodes: Iterable[str], places_of: Callable[[set[str]], Awaitable[Places]]) -> LinkSelection:
+    """Like `select_links`, for faults on a node's whole network. Raise Unsupported if no node has a network of its own."""
+    places = await places_of(set(nodes))
+    skipped = {node: str(place["not_its"]) for node, place in places.items() if place["not_its"]}
+    eligible = {mate for node, place in places.items() if node not in skipped for mate in (node, *place["mates"])}
+    if not eligible:
+        raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items()))
+    places.update(await places_of(eligible - set(places)))
+    return LinkSelection([], {node: places[node] for node in sorted(eligible)}, skipped, _namespace_groups(places, eligible))
+
+
+def _share_network(one: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Return False if both nodes have addresses but no network in common. A node that is down may have no address."""
+    networks, others = ({network for network, _ in place["addresses"]} for place in (one, other))
+    return not networks or not others or bool(networks & others)
+
+
+def _namespace_groups(places: Places, affected: Iterable[str]) -> dict[str, list[str]]:
+    """Return each group of containers that share a network namespace, keyed by its first node."""
+    found = {node: [*places[node]["mates"], *places[node]["besides"]] for node in sorted(affected)}
+    return {node: names for node, names in found.items() if names and node <= min([node, *places[node]["mates"]])}
+
+
+def _skip_reason(node: str, requested: Sequence[Pair], places: Places, mates: Mapping[str, Sequence[str]]) -> str:
+    """Return why a node's links cannot be affected, or "" if the reason lies with another node."""
+    if places[node]["not_its"]:
+        return str(places[node]["not_its"])
+    near = [b if a == node else a for a, b in requested if node in (a, b) and b in mates[a]]
+    return f"it shares a network with {near[0]}, so there is no link between them" if near else ""

@@ -1,0 +1,42 @@
+"""Coordinates with other harnesses that work on the same nodes.
+
+Healing starts every node that is down, but must not start one that another harness has just killed. Nor is it a finding if a node does not
+serve because another harness has paused it. All fault agents on a machine share one record, which is read and written through our own
+agent. Nodes are identified there by container name, so nodes without one cannot be shared.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import Any
+
+from splitbrain.harness.core.protocols.cluster import AgentHost
+from splitbrain.harness.core.errors import LostError
+from splitbrain.harness.clusters.backends.agent_link import AgentError
+
+
+class OtherHarnesses:
+    """Access to the shared record of all harnesses. `call` sends a command to our agent."""
+
+    def __init__(self, host: AgentHost, call: Callable[..., Awaitable[Mapping[str, Any]]]) -> None:
+        self._host, self._call = host, call
+
+    async def sync_down_nodes(self, ours: Collection[str]) -> dict[str, str]:
+        """Publish which nodes this harness keeps down. Return node -> a description of another harness that keeps it down."""
+        container: Callable[[str], str] | None = getattr(self._host, "container", None)
+        if container is None:
+            return {}
+        names = {container(node.name): node.name for node in self._host.nodes}
+        found: Mapping[str, Any] = {}
+        with contextlib.suppress(AgentError, LostError, OSError):  # this must not prevent a kill or a start
+            found = await self._call("down", names=sorted(container(node) for node in ours))
+        held = {names[name]: run for name, run in found.get("others", {}).items() if name in names}
+        return {node: f"another harness (run {run}), which keeps it down" for node, run in held.items()}
+
+    async def active_faults(self, places: Mapping[str, Any]) -> list[str]:
+        """Describe other harnesses' active faults on these nodes."""
+        with contextlib.suppress(AgentError, LostError, OSError):
+            found: list[str] = (await self._call("others", nodes=places))["others"]
+            return found
+        return []

@@ -1,0 +1,98 @@
+"""Partitions made by relays, for clusters without namespaces. Each node's relay holds back data from blocked callers.
+
+Several faults may block the same pair, but the relays take the complete set of blocked pairs each time. Like any partition, this one is
+verified by a probe. The relays exit with the harness, so no agent is needed to undo it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.protocols.cluster import LinkController, Status
+from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
+from splitbrain.harness.clusters.backends.relay_degradation import RelayDegradations
+
+
+class _Partition(NamedTuple):
+    """An active partition: its pairs, its start time, and the drop counts at that time."""
+
+    pairs: tuple[Pair, ...]
+    since: float
+    base: Mapping[Pair, int]
+
+
+class RelayPartitions:
+    """All partitions of one run in relay mode."""
+
+    def __init__(self, links: LinkController, status: Callable[[str], Awaitable[Status]]) -> None:
+        self._links, self._status, self.mechanism = links, status, links.mechanism
+        self._partitions: dict[str, _Partition] = {}
+        self.shapes = RelayDegradations(links)
+
+    @property
+    def tokens(self) -> list[str]:
+        """The ids of the faults that are blocking or degrading links."""
+        return [*self._partitions, *self.shapes.tokens]
+
+    def holds(self, token: str) -> bool:
+        """Return True while the fault is blocking or degrading links."""
+        return token in self.tokens
+
+    def traces(self) -> list[str]:
+        """Describe the blocked and degraded links."""
+        cut = [f"the relays cut {source} from {destination}" for source, destination in sorted(self._blocked_pairs())]
+        return cut + self.shapes.traces()
+
+    def _blocked_pairs(self) -> set[Pair]:
+        return {pair for cut in self._partitions.values() for pair in cut.pairs}
+
+    async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
+        """Block the pairs, and verify that probes do not get through."""
+        start = time.monotonic()
+        self._partitions[token] = _Partition(tuple(pairs), start, dict(await self._links.dropped()))
+        await self._links.set_cut(sorted(self._blocked_pairs()))
+        took_ms = (time.monotonic() - start) * 1e3
+        through = await asyncio.gather(*(self._links.probe(*pair) for pair in pairs))
+        reports: list[dict[str, Any]] = [
+            {"src": source, "dst": destination, "in_place": not arrived, "proof": "probe"}
+            for (source, destination), arrived in zip(pairs, through, strict=True)
+        ]
+        leaks = [f"{pair['src']} to {pair['dst']}: the probes still got through" for pair in reports if not pair["in_place"]]
+        evidence: Evidence = {"mechanism": self.mechanism, "in_place": not leaks, "pairs": reports, "took_ms": round(took_ms, 2)}
+        return {**evidence, "why": "; ".join(leaks)} if leaks else evidence
+
+    async def shape(self, token: str, pairs: Sequence[Pair], quality: Mapping[str, float]) -> Evidence:
+        """Degrade the pairs."""
+        return await self.shapes.shape(token, pairs, quality, sorted(self._blocked_pairs()))
+
+    async def undo(self, token: str) -> Evidence:
+        """Undo one fault and verify that its links work again. If a drop counter was reset in between, its current value is used."""
+        if token in self.shapes.tokens:
+            down = {node for pair in self.shapes.pairs(token) for node in pair if not (await self._status(node)).running}
+            unsure = [pair for pair in self.shapes.pairs(token) if pair in self._blocked_pairs() or set(pair) & down]
+            return await self.shapes.undo(token, unsure)
+        cut = self._partitions.pop(token)
+        counts = await self._links.dropped()
+        await self._links.set_cut(sorted(self._blocked_pairs()))
+        reports = []
+        for pair in cut.pairs:
+            count, base = counts.get(pair, 0), cut.base.get(pair, 0)
+            reports.append({"src": pair[0], "dst": pair[1], "dropped": count - base if count >= base else count})
+        unblocked = [pair for pair in cut.pairs if pair not in self._blocked_pairs() and pair not in self.shapes.degraded_pairs]
+        through = await asyncio.gather(*(self._links.probe(*pair) for pair in unblocked))
+        down = {
+            node for pair in unblocked for node in pair if not (await self._status(node)).running
+        }  # a node that is down answers no probe
+        silent = [pair for pair, arrived in zip(unblocked, through, strict=True) if not arrived and not down & set(pair)]
+        idle = [[pair["src"], pair["dst"]] for pair in reports if not pair["dropped"]]
+        evidence: Evidence = {
+            "exercised": len(idle) < len(reports) or getattr(self._links, "silent", False),
+            "in_place": not silent,
+            "pairs": reports,
+            "idle": idle,
+            "lasted_s": round(time.monotonic() - cut.since, 3),
+        }
+        return {**evidence, "why": f"a probe from {silent[0][0]} still does not reach {silent[0][1]}"} if silent else evidence

@@ -1,0 +1,77 @@
+"""A fault backend's pending clean-up: undo functions that faults have registered, and services that are allowed to exit.
+
+Some faults cannot be undone by the agent. A fault that removes a member, for example, registers a function that makes it join again. The
+function stays registered until it succeeds, so the final heal retries one that failed when its fault ended.
+
+A process that dies under a memory limit is not a finding if it comes back. The events `may-exit` and `may-exit-no-more` mark the period in
+which an exit is allowed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.fault_backend import Evidence
+
+EXIT_REASONS: Mapping[str, str] = {"limit:memory": "its memory is limited", "limit:fds": "it can open nothing more"}
+Undo = Callable[[], Awaitable[Evidence]]
+
+
+class PendingUndo:
+    """The pending clean-up of one run. `emit` takes (kind of event, its fields)."""
+
+    def __init__(self, emit: Callable[[str, Mapping[str, Any]], None]) -> None:
+        self._emit = emit
+        self._undo: dict[str, Undo] = {}
+        self._allowed_exits: dict[str, list[str]] = {}  # fault id -> nodes whose services may exit on their own
+
+    def register(self, token: str, undo: Undo, leaving: Sequence[str] = ()) -> None:
+        """Register `undo` for this fault. Until it is undone, services on the `leaving` nodes may exit on their own."""
+        self._undo[token] = undo
+        if leaving:
+            self._allow_exits(token, list(leaving), "its fault may end it")
+
+    def has_undo(self, token: str) -> bool:
+        """Return True if the fault has an undo function."""
+        return token in self._undo
+
+    @property
+    def tokens(self) -> list[str]:
+        """The ids of the faults with pending clean-up."""
+        return list(dict.fromkeys([*self._undo, *self._allowed_exits]))
+
+    async def run_undo(self, token: str) -> list[Evidence]:
+        """Call the fault's undo function, if it has one, and return its evidence. A failure is returned as evidence too."""
+        undo = self._undo.pop(token, None)
+        if undo is None:
+            return []
+        try:
+            evidence = await undo()
+        except (SplitbrainError, OSError, TimeoutError) as error:
+            evidence = {"exercised": False, "in_place": False, "why": str(error).partition("\n")[0] or type(error).__name__}
+        except BaseException:  # cancelled, as by Ctrl-C
+            self._undo[token] = undo
+            raise
+        if not evidence["in_place"]:
+            self._undo[token] = undo  # the final heal tries again
+        return [evidence]
+
+    def allow_exits_for(self, token: str, effect: str, nodes: list[str]) -> None:
+        """Allow these nodes' services to exit during the fault, if its effect can cause that."""
+        if effect in EXIT_REASONS:
+            self._allow_exits(token, nodes, EXIT_REASONS[effect])
+
+    def _allow_exits(self, token: str, nodes: list[str], why: str) -> None:
+        self._allowed_exits[token] = nodes
+        self._emit("may-exit", {"token": token, "nodes": nodes, "why": why, "for_good": False})
+
+    def allowed_to_exit(self, token: str) -> Sequence[str]:
+        """Return the nodes whose services were allowed to exit during this fault."""
+        return self._allowed_exits.get(token, ())
+
+    def forget(self, token: str) -> None:
+        """End the fault's allowance, so that later exits are findings."""
+        if nodes := self._allowed_exits.pop(token, []):
+            self._emit("may-exit-no-more", {"token": token, "nodes": nodes})

@@ -1,0 +1,113 @@
+"""Redirects a client's connections through the client relay when the client learned the address from a server.
+
+Clients of Redis Sentinel, Redis Cluster or a replica set follow addresses that servers announce (a new primary, other members), and would
+otherwise bypass a partition. This module patches Python's sockets and event loops. It sees connections that are made in an operation's task
+or thread, or in a task or thread started from there. The harness's own status queries run elsewhere and connect directly. Libraries that
+connect from C code are not redirected.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import importlib
+import socket
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures.thread import _worker
+from contextvars import ContextVar, copy_context
+from typing import Any
+
+from splitbrain.harness.core.protocols.target import Node, Site
+
+Address = tuple[str, int]
+_site: ContextVar[Site | None] = ContextVar("the site of the client that runs now", default=None)
+
+
+def set_client_site(site: Site) -> None:
+    """Mark the current task or thread as belonging to a client that uses `site`."""
+    _site.set(site)
+
+
+def node_aliases(node: Node, site: Site) -> set[str]:
+    """Return all names and addresses, on any network, by which other nodes may refer to this node."""
+    known = {node.name, node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ())}
+    for address in (site.address, site.listen):
+        with contextlib.suppress(LookupError, OSError):  # a container that is down has none
+            known.add(address(node))
+    return known - {""}
+
+
+def redirect_address(address: Any) -> Any:
+    """Return the relay address that the current client must use instead of `address`, or `address` itself if it is not a node's."""
+    site = _site.get()
+    if site is None or not isinstance(address, tuple) or not isinstance(address[0], str) or not isinstance(address[1], int):
+        return address
+    found = [node for node in site.nodes if address[0] in node_aliases(node, site)]
+    return (*site.endpoint(found[0], address[1]), *address[2:]) if len(found) == 1 else address
+
+
+@contextlib.contextmanager
+def redirect_connections() -> Iterator[None]:
+    """Patch sockets, event loops and threads so that client connections are redirected inside the `with` block."""
+    loops = [asyncio.BaseEventLoop]
+    with contextlib.suppress(ImportError):
+        loops.append(importlib.import_module("uvloop").Loop)
+    with contextlib.ExitStack() as patches:
+        for loop in loops:
+            patches.enter_context(_patched(loop, "create_connection", _wrap_create_connection))
+        for name in ("connect", "connect_ex"):
+            patches.enter_context(_patched(socket.socket, name, _wrap_connect))
+        patches.enter_context(_patched(socket, "getaddrinfo", _wrap_getaddrinfo))
+        patches.enter_context(_patched(threading.Thread, "start", _wrap_thread_start))
+        yield
+
+
+@contextlib.contextmanager
+def _patched(owner: Any, name: str, wrap: Callable[[Any], Any]) -> Iterator[None]:
+    own, original = name in vars(owner), getattr(owner, name)
+    setattr(owner, name, functools.wraps(original)(wrap(original)))
+    try:
+        yield
+    finally:
+        if own:
+            setattr(owner, name, original)
+        else:
+            delattr(owner, name)
+
+
+def _wrap_create_connection(create: Any) -> Any:
+    async def create_connection(loop: Any, factory: Any, host: Any = None, port: Any = None, **more: Any) -> Any:
+        to = redirect_address((host, port))
+        if to != (host, port) and more.get("ssl") and not more.get("server_hostname"):
+            more["server_hostname"] = host
+        return await create(loop, factory, *to, **more)
+
+    return create_connection
+
+
+def _wrap_connect(connect: Any) -> Any:
+    def redirected_connect(sock: socket.socket, address: Any) -> Any:
+        to = redirect_address(address) if sock.type == socket.SOCK_STREAM else address
+        if to != address and sock.family == socket.AF_INET6 and ":" not in to[0]:
+            to = (f"::ffff:{to[0]}", to[1])  # the relay listens on IPv4 alone
+        return connect(sock, to)
+
+    return redirected_connect
+
+
+def _wrap_getaddrinfo(resolve: Any) -> Any:
+    def getaddrinfo(host: Any, port: Any, *more: Any, **named: Any) -> Any:
+        return resolve(*redirect_address((host, port)), *more, **named)
+
+    return getaddrinfo
+
+
+def _wrap_thread_start(start: Any) -> Any:
+    def start_in_context(thread: threading.Thread) -> None:
+        if _site.get() is not None and getattr(thread, "_target", None) is not _worker:  # pool threads are shared by all clients
+            thread.run = functools.partial(copy_context().run, thread.run)  # type: ignore[method-assign]
+        start(thread)
+
+    return start_in_context

@@ -1,0 +1,116 @@
+"""Matches containers with the registered targets that detect them.
+
+`splitbrain look` and a run without a target must find the same systems, and a run with a target must tell its nodes from, say, a web
+server. The targets' `recognise` methods work on recorded facts; no container is contacted here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import msgspec
+
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.protocols.containers import Container, Instance
+from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.target_loading import register_option_secrets, load_target_class
+
+PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
+
+
+class System(NamedTuple):
+    """A system in a project: its target's registered name, node -> instance, and the other systems that it needs for failover."""
+
+    target: str
+    instances: Mapping[str, Instance]
+    helpers: tuple[System, ...] = ()
+
+    @property
+    def title(self) -> str:
+        """The system's usual name."""
+        return next(instance for instance in self.instances.values() if instance.serves).system
+
+
+def can_detect(target: type[Target] | Target) -> bool:
+    """Return True if the target overrides `recognise`."""
+    cls = target if isinstance(target, type) else type(target)
+    return cls.recognise.__func__ is not Target.recognise.__func__  # type: ignore[attr-defined]
+
+
+def detect_instances(target: type[Target] | Target, seen: Mapping[str, Container]) -> dict[str, Instance]:
+    """Return node -> the target's instance there, or {} if none serves clients, since helpers alone are not a system."""
+    detected = {node: target.recognise(container) for node, container in seen.items()}
+    found = {node: instance for node, instance in detected.items() if instance is not None}
+    return found if any(instance.serves for instance in found.values()) else {}
+
+
+def detect_systems(seen: Mapping[str, Container], own: str = "") -> list[System]:
+    """Return all systems among these containers. A system that another one uses as a helper becomes part of that one.
+
+    `own` is a target to try in addition to the registered ones, such as a user's file.
+    """
+    found: dict[str, Mapping[str, Instance]] = {}
+    for name in dict.fromkeys([own] * bool(own) + list(list_registered("targets"))):
+        target = load_target_class(name)
+        if can_detect(target) and (instances := detect_instances(target, seen)):
+            found[name] = instances
+    needs: dict[str, list[System]] = {name: [] for name in found}
+    for name, parts in list(found.items()):
+        helpers = {helper for instance in parts.values() for helper in instance.helpers}
+        for helper in sorted(helpers & found.keys() - {name}):
+            needs[name].append(System(helper, found[helper]))
+            found[name] = {**found[name], **{node: _as_helper(each) for node, each in found.pop(helper).items()}}
+    return [System(name, instances, tuple(needs[name])) for name, instances in found.items()]
+
+
+def find_system(target: str, seen: Mapping[str, Container]) -> System | None:
+    """Return one target's system: the containers that it detects, or else those that listen on its ports, as in a run."""
+    cls = load_target_class(target)
+    if found := next((each for each in detect_systems(seen, target) if each.target == target), None):
+        return found
+    instances = detect_instances(cls, seen) or find_listening(cls, seen)
+    return System(target, instances) if instances else None
+
+
+def find_listening(target: type[Target], seen: Mapping[str, Container]) -> dict[str, Instance]:
+    """Return instances for the containers that listen on one of the target's ports; this is for targets that detect none."""
+    ports = {*target.ports.values()}
+    return {name: Instance(target.name) for name, each in seen.items() if not ports or ports & {*each.ports}}
+
+
+def _as_helper(instance: Instance) -> Instance:
+    """Return the instance as a part of another system: a node without clients."""
+    return Instance(instance.system, f"{instance.system}, for failovers", serves=False, version=instance.version, ports=instance.ports)
+
+
+def adopt_instance_options(target: Target, instances: Mapping[str, Instance]) -> None:
+    """Set the target's options that follow from the instances, including credentials. The user's options take precedence.
+
+    Raise UsageError for an option that the target does not declare.
+    """
+    declared, found = get_declared_options(type(target)), dict(target.opt)
+    for instance in instances.values():
+        for name, value in instance.options.items():
+            if name not in declared:
+                problem = f"{target.name} recognises a value for the option {name!r}, which it does not have"
+                raise UsageError(problem, way_out=f'declare it: options = {{"{name}": sb.Option("", "...", secret=True)}}')
+            if found.get(name) == declared[name].default:
+                found[name] = value
+    target.opt = found
+    register_option_secrets(type(target), found)
+
+
+def instance_for_node(instance: Instance, container: Container) -> Instance:
+    """Return the instance as it is stored on a node: with its addresses, and without its options, which may be secret."""
+    return msgspec.structs.replace(instance, options={}, addresses=tuple(filter(None, container.networks.values())))
+
+
+def describe_undetected(container: Container) -> str:
+    """Describe what runs in a container that no target detects."""
+    program = next((argv[0].rpartition("/")[2] for argv in container.processes if argv), "")
+    listens = f", listening on {', '.join(map(str, container.ports))}" if container.ports else ""
+    if program in PROXIES:
+        return f"is a proxy, {program}{listens}: a run's clients go past it"
+    return f"runs {program or 'nothing that can be seen'}{listens}"

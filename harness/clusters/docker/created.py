@@ -1,0 +1,187 @@
+"""Creates a run's own network and, for each node, a volume and a container with a fixed address.
+
+Partitions need addresses that survive a kill and restart, and data survives them on the volume. Subnets come from 198.18.0.0/15, which is
+reserved for benchmarks and not routed. Every object is labelled so that it can be found again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import random
+import tarfile
+from collections.abc import Mapping
+from typing import Any
+
+from docker.errors import APIError
+from docker.types import IPAMConfig, IPAMPool
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine, format_api_error, run_labels
+from splitbrain.harness.clusters.docker.helper import remove_container, run_once
+from splitbrain.harness.clusters.docker.images import CONF, DATA
+from splitbrain.harness.clusters.volumes import DATA_FOLDER
+from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.target import Node, Service
+
+SUBNETS = 512
+MAX_SUBNET_ATTEMPTS = 24
+FIRST_HOST = 11
+LOG_OPTIONS = {"type": "json-file", "config": {"max-size": "16m", "max-file": "2"}}
+
+
+class CreatedContainers:
+    """The network and containers that one run creates."""
+
+    def __init__(self, engine: Engine, run_id: str, owner_pid: int, image: str) -> None:
+        self._engine, self._run_id, self._owner_pid, self._image = engine, run_id, owner_pid, image
+        self.network, self.subnet = f"sb-{run_id}", ""
+        self.devices: dict[str, str] = {}  # node -> the loop device of its volume, if the run needs one
+        self.bridge = f"sb-{hashlib.sha256(run_id.encode()).hexdigest()[:10]}"  # names of interfaces have at most 15 characters
+
+    def container(self, node: Node) -> str:
+        """Return the name of the node's container."""
+        return f"sb-{self._run_id}-{node.name}"
+
+    def address(self, node: Node) -> str:
+        """Return the node's fixed address."""
+        return f"{self.subnet.rpartition('.')[0]}.{FIRST_HOST + node.index}"
+
+    def make_network(self) -> None:
+        """Create a bridge network on a free subnet. Raise SetupError if none is found."""
+        rng = random.Random(self._run_id)
+        message = ""
+        for number in rng.sample(range(SUBNETS), MAX_SUBNET_ATTEMPTS):
+            start = f"198.{18 + number // 256}.{number % 256}"
+            pool = IPAMPool(subnet=f"{start}.0/24", gateway=f"{start}.1")
+            try:
+                self._engine.api.create_network(
+                    self.network,
+                    driver="bridge",
+                    ipam=IPAMConfig(pool_configs=[pool]),
+                    options={"com.docker.network.bridge.name": self.bridge},
+                    labels=run_labels(self._run_id, self._owner_pid, "network"),
+                    check_duplicate=True,
+                )
+            except APIError as error:
+                message = format_api_error(error)
+                if "overlap" not in message.lower():
+                    raise
+                continue
+            self.subnet = f"{start}.0"
+            return
+        raise SetupError(f"no subnet of 198.18.0.0/15 is free: {message}", "nothing was started", "splitbrain heal; docker network prune")
+
+    def data(self, node: Node) -> str:
+        """Return the node's data folder inside its container."""
+        return f"{DATA}/{DATA_FOLDER}" if node.name in self.devices else DATA
+
+    def remake_node(self, node: Node, service: Service, image: str) -> None:
+        """Recreate the node's container with another image or other arguments; it keeps its volume and address."""
+        remove_container(self._engine, self.container(node), volumes=False)
+        self.make_node(node, service, image)
+
+    def make_node(self, node: Node, service: Service, image: str = "") -> None:
+        """Create a node's volume and container, without starting it."""
+        api, name = self._engine.api, self.container(node)
+        volume = f"{name}-data"
+        labels = run_labels(self._run_id, self._owner_pid, "volume")
+        if node.name in self.devices:
+            docker_volumes.create_device_volume(self._engine, volume, self.devices[node.name], labels)
+        else:
+            api.create_volume(volume, labels=labels)
+        endpoint = api.create_endpoint_config(ipv4_address=self.address(node), aliases=[node.name])
+        api.create_container(
+            image or self._image,
+            command=list(service.argv)[1:],
+            entrypoint=list(service.argv)[:1],
+            name=name,
+            hostname=node.name,
+            working_dir=self.data(node),
+            environment=dict(service.env),
+            user=service.user,
+            labels={**run_labels(self._run_id, self._owner_pid, "node"), f"{LABEL}.node": node.name},
+            networking_config=api.create_networking_config({self.network: endpoint}),
+            host_config=api.create_host_config(network_mode=self.network, binds=[f"{volume}:{DATA}"], log_config=LOG_OPTIONS),
+        )
+
+    def wipe(self, node: Node) -> None:
+        """Remove the data of a stopped node. Raise LostError if that fails."""
+        host, labels = {"binds": [f"{self.container(node)}-data:{DATA}"]}, run_labels(self._run_id, self._owner_pid, "once")
+        done = run_once(self._engine, ["find", self.data(node), "-mindepth", "1", "-delete"], labels, host)
+        if done.code:
+            raise LostError(f"the data of {node.name} was not removed: {done.err.strip()}", "the node stays down", "splitbrain heal")
+
+    def write_conf(self, node: Node, service: Service) -> None:
+        """Write the service's files below its conf folder."""
+        files = {f"{CONF}/{name}": content.encode() for name, content in service.files.items()}
+        if files:
+            self._engine.api.put_archive(self.container(node), "/", make_tar(files))
+
+    def describe(self) -> dict[str, Any]:
+        """Describe the network for events and the report."""
+        return {"name": self.network, "subnet": f"{self.subnet}/24", "bridge": self.bridge}
+
+
+def make_tar(files: Mapping[str, bytes]) -> bytes:
+    """Return a tar archive of world-readable files, given by absolute path."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as tar:
+        for path, content in files.items():
+            entry = tarfile.TarInfo(path.lstrip("/"))
+            entry.size, entry.mode = len(content), 0o644
+            tar.addfile(entry, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def read_first_file(data: bytes) -> bytes:
+    """Return the content of the first file in a tar archive."""
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+        for entry in tar:
+            file = tar.extractfile(entry) if entry.isfile() else None
+            if file is not None:
+                return file.read()
+    raise IsADirectoryError(21, "not a file")
+
+
+def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
+    """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
+    api, filters = engine.api, {"label": [f"{RUN}={run_id}"]}
+    done, left = 0, []
+    containers = [
+        (each["Id"], (each.get("Names") or [each["Id"][:12]])[0].lstrip("/")) for each in api.containers(all=True, filters=filters)
+    ]
+    for container_id, name in containers:
+        try:
+            if _is_helper(api, container_id):
+                api.stop(container_id, timeout=round(scale_limit(10)))  # its agent heals first
+            done += remove_container(engine, container_id)
+        except APIError as error:
+            if error.status_code != 404:
+                left.append(f"container {name}: {format_api_error(error)}")
+    for network in api.networks(filters=filters):
+        try:
+            api.remove_network(network["Id"])
+            done += 1
+        except APIError as error:
+            if error.status_code != 404:
+                left.append(f"network {network['Name']}: {format_api_error(error)}")
+    freed, not_freed = docker_volumes.free_disks(engine, run_id)
+    done, left = done + freed, left + not_freed
+    for volume in api.volumes(filters=filters)["Volumes"] or ():
+        if docker_record.is_record(volume) or (not_freed and docker_volumes.is_disk_image_volume(volume)):
+            continue  # kept so that the next heal finds what is still broken or down
+        try:
+            api.remove_volume(volume["Name"])
+            done += 1
+        except APIError as error:
+            if error.status_code != 404:
+                left.append(f"volume {volume['Name']}: {format_api_error(error)}")
+    return done, left
+
+
+def _is_helper(api: Any, container_id: str) -> bool:
+    found = api.inspect_container(container_id)
+    return bool(found["State"]["Running"]) and bool(found["Config"]["Labels"].get(f"{LABEL}.role") == "helper")

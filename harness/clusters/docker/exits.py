@@ -1,0 +1,84 @@
+"""Decides whether a container's unexpected exit is a finding, and whether the container should be started again.
+
+A crashed database is a finding. A finished migration, a web server that lost its database, or a container killed by another run is not, and
+a finished job must not run twice. `states.py` defines what a finished job looks like.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Container
+from typing import NamedTuple
+
+import requests
+from docker.errors import APIError
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.states import classify_container
+from splitbrain.harness.core.protocols.target import Node
+
+STATE_UPDATE_TIMEOUT_S, POLL_INTERVAL_S = 2.0, 0.05
+
+
+class ExitEvent(NamedTuple):
+    """The kind and message of the event for an exit. `finished` marks a completed job."""
+
+    kind: str
+    says: str
+    finished: bool = False
+
+
+class OtherRuns:
+    """Tracks which containers other runs may have killed. Signals are remembered, since that run may be over when the exit is seen."""
+
+    def __init__(self, engine: Engine, run_id: str, node: Callable[[str], Node]) -> None:
+        self._engine, self._run_id, self._node = engine, run_id, node
+        self._signalled: set[str] = set()
+
+    def on_signal(self, name: str) -> None:
+        """Note that this node is about to get a signal from outside the run."""
+        self._signalled.discard(name)
+        with contextlib.suppress(APIError, requests.RequestException):
+            if self._is_attached(self._node(name).label):
+                self._signalled.add(name)
+
+    def may_have_killed(self, node: Node) -> bool:
+        """Return True if another run is attached to the node, or was at its last signal. Docker's exceptions propagate."""
+        return node.name in self._signalled or self._is_attached(node.label)
+
+    def _is_attached(self, label: str) -> bool:
+        from splitbrain.harness.clusters.docker.leftovers import attached_by_other_runs
+
+        return bool(label) and label in attached_by_other_runs(self._engine, self._run_id)
+
+
+def classify_exit(engine: Engine, others: OtherRuns, node: Node, code: int, last: str, apart: Container[str], known: bool) -> ExitEvent:
+    """Classify a container's exit. `apart` holds the nodes that are not members of the target; `known` is False if that is unknown."""
+    last_output = f"; it said last: {last}" if last else ""
+    is_non_member = node.name in apart
+    try:
+        if not node.label:  # created by the run
+            return ExitEvent("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{last_output}")
+        if code == 0 and (is_non_member or not known) and _is_finished_job(engine, node.label):
+            return ExitEvent("job-finished", f"{node.name} has finished with code 0, so it counts as a completed job", True)
+        if others.may_have_killed(node):  # not a finding: `splitbrain fault kill` during a run, for example
+            why = "which another run may have done: it is attached to the same container"
+            return ExitEvent("exit-by-others", f"{node.name} ended with code {code}, {why}{last_output}")
+    except (APIError, requests.RequestException):
+        pass
+    if is_non_member:
+        return ExitEvent("exit-apart", f"{node.name} ended with code {code}; no client talks to it, so this is not a finding{last_output}")
+    return ExitEvent("unexpected-exit", f"{node.name} ended unexpectedly with code {code}{last_output}")
+
+
+def _is_finished_job(engine: Engine, name: str) -> bool:
+    """Return True if the container is a finished job. The Engine's exit event may arrive just before its list is updated."""
+    deadline = time.monotonic() + scale_limit(STATE_UPDATE_TIMEOUT_S)
+    while True:
+        listed = engine.api.containers(all=True)
+        entry = next((each for each in listed if f"/{name}" in (each.get("Names") or ())), None)
+        if entry is None or entry["State"] != "running" or time.monotonic() > deadline:
+            return entry is not None and classify_container(engine, entry, listed).finished
+        time.sleep(POLL_INTERVAL_S)

@@ -1,0 +1,168 @@
+"""Reads the current state of a container: whether it runs, its pid, its addresses and its bridges.
+
+Each start gives a container a new pid and namespace, and perhaps a new address, so the state is read afresh every time. A network keeps its
+driver and bridge for as long as it exists, so those are cached.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from docker.errors import APIError
+
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, read_addresses
+
+NOT_RUNNING_STATUS = 409  # the Engine's HTTP status for `top` on a container that is not running
+
+
+class ContainerSnapshot(NamedTuple):
+    """A snapshot of a container. `bridges` maps a network id to its bridge interface in the Engine's network namespace, if it has one."""
+
+    container: str
+    running: bool
+    paused: bool
+    pid: int
+    exit_code: int | None
+    detail: str
+    terminal: bool
+    addresses: tuple[tuple[str, str], ...]
+    bridges: Mapping[str, str]
+    published: Mapping[int, int]  # port -> port of the host
+    on_host: bool  # it shares the network of the Engine's host
+    guest_of: str  # id or name of the container whose network it shares; "" if it has its own
+    folders: tuple[str, ...] = ()  # its writable volumes, then writable folders of the host
+    homes: tuple[NetworkAddresses, ...] = ()  # its current addresses
+    started: str = ""  # its last start, in the Engine's format
+    came_from: tuple[NetworkAddresses, ...] = ()  # its addresses when it was first seen running
+
+    @property
+    def netns(self) -> str:
+        """The path of its network namespace as seen from the helper container, or "" if it is down."""
+        return f"/proc/{self.pid}/ns/net" if self.running and self.pid else ""
+
+    @property
+    def root(self) -> str:
+        """The path of its root folder as seen from the helper container, or "" if it is down."""
+        return f"/proc/{self.pid}/root" if self.running and self.pid else ""
+
+    @property
+    def address(self) -> str:
+        """The first address, v4 before v6; "" if it has none."""
+        routable = [address for _, address in self.addresses if not address.startswith("fe80")]
+        return next((each for each in routable if ":" not in each), routable[0] if routable else "127.0.0.1" if self.on_host else "")
+
+
+class Inspector:
+    """Reads the state of containers; caches networks."""
+
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
+        self._networks: dict[str, tuple[str, bool]] = {}  # id -> (bridge or "", has IPv6)
+        self._lock = threading.Lock()
+
+    def inspect(self, name: str) -> ContainerSnapshot:
+        """Return a snapshot of a container, given by name or id. Docker's exceptions propagate."""
+        found = self._engine.api.inspect_container(name)
+        state, networks = found["State"], self._networks_of(found)
+        addresses: list[tuple[str, str]] = []
+        bridges: dict[str, str] = {}
+        for attached in networks.values():
+            network = str(attached.get("NetworkID") or "")
+            if not network:
+                continue
+            bridge, has_ipv6 = self._network(network)
+            fixed = attached.get("IPAMConfig") or {}
+            ipv4 = attached.get("IPAddress") or fixed.get("IPv4Address")
+            ipv6 = attached.get("GlobalIPv6Address") or fixed.get("IPv6Address")
+            mac = attached.get("MacAddress")
+            if bridge:
+                bridges[network[:12]] = bridge
+            for address in (ipv4, ipv6, link_local(mac) if mac and has_ipv6 else ""):
+                if address:
+                    addresses.append((network[:12], address))
+        running = bool(state["Running"])
+        return ContainerSnapshot(
+            container=found["Id"],
+            running=running,
+            paused=bool(state.get("Paused")),
+            pid=int(state.get("Pid") or 0),
+            exit_code=None if running or state["Status"] == "created" else int(state["ExitCode"]),
+            detail=state.get("Error") or ("out of memory" if state.get("OOMKilled") else state["Status"]),
+            terminal=bool(found["Config"].get("Tty")),
+            addresses=tuple(addresses),
+            bridges=bridges,
+            published=_published_ports((found.get("NetworkSettings") or {}).get("Ports") or {}),
+            on_host=_network_mode(found) == "host",
+            guest_of=_network_mode(found).partition("container:")[2],
+            folders=_writable_mounts(found.get("Mounts") or ()),
+            homes=read_addresses(found),
+            started=str(state.get("StartedAt") or ""),
+        )
+
+    def pids(self, seen: ContainerSnapshot) -> list[int]:
+        """Return the container's pids on the Engine's host, or [] if its processes have exited, which the Engine may not know yet."""
+        if not seen.running:
+            return []
+        try:
+            # Podman's PID is the one inside the container
+            ps_args, title = ("hpid", "HPID") if self._engine.is_podman else ("-eo pid", "PID")
+            listed = self._engine.api.top(seen.container, ps_args=ps_args)
+            found = {int(row[listed["Titles"].index(title)]) for row in listed["Processes"] or ()}
+            if seen.pid not in found:
+                return []
+        except (APIError, ValueError, AttributeError) as error:
+            if isinstance(error, APIError) and error.status_code == NOT_RUNNING_STATUS:
+                return []
+            found = set()  # no `ps`: the agent finds the processes by their namespace
+        return sorted(found | {seen.pid})
+
+    def _networks_of(self, found: dict[str, Any]) -> dict[str, Any]:
+        mode = _network_mode(found)
+        if mode.startswith("container:"):  # it shares another one's namespace
+            found = self._engine.api.inspect_container(mode.partition(":")[2])
+        networks = (found.get("NetworkSettings") or {}).get("Networks") or {}
+        return {name: each for name, each in networks.items() if name != "host"}
+
+    def _network(self, network: str) -> tuple[str, bool]:
+        with self._lock:
+            known = self._networks.get(network)
+        if known is None:
+            found = self._engine.api.inspect_network(network)
+            bridge = ""
+            if found["Driver"] == "bridge":
+                named = (found.get("Options") or {}).get("com.docker.network.bridge.name")
+                bridge = named or f"br-{network[:12]}"
+            known = (bridge, bool(found.get("EnableIPv6")))
+            with self._lock:
+                self._networks[network] = known
+        return known
+
+
+def _writable_mounts(mounts: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
+    """Return the writable mounts, volumes first, since they are on the disk to slow down. `folders.py` decides what may be damaged."""
+    found = [(each.get("Type") != "volume", str(each["Destination"])) for each in mounts if each.get("RW")]
+    return tuple(where for _, where in sorted(found))
+
+
+def _network_mode(found: Mapping[str, Any]) -> str:
+    """Return a container's network mode: "host", "container:ID", or a network's name."""
+    return str((found.get("HostConfig") or {}).get("NetworkMode") or "")
+
+
+def link_local(mac: str) -> str:
+    """Return the link-local IPv6 address that Linux derives from a MAC address."""
+    raw = [int(part, 16) for part in mac.split(":")]
+    raw = [raw[0] ^ 2, *raw[1:3], 0xFF, 0xFE, *raw[3:]]
+    return "fe80::" + ":".join(f"{(raw[i] << 8) | raw[i + 1]:x}" for i in range(0, 8, 2))
+
+
+def _published_ports(ports: Mapping[str, Any]) -> dict[int, int]:
+    found = {}
+    for name, bindings in ports.items():
+        port, _, protocol = name.partition("/")
+        if protocol == "tcp" and bindings:
+            found[int(port)] = int(bindings[0]["HostPort"])
+    return found

@@ -1,0 +1,104 @@
+"""Compares attached containers before and after a run, and describes what remains changed.
+
+Restarting a container does not always restore it: its service may not come back, and its host ports may change. The owner must be told,
+with a hint for repairing it. For a service that no target checks, a listening port counts as the sign of life.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
+
+from docker.errors import NotFound
+
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.facts import read_listening_ports
+from splitbrain.harness.clusters.docker.address_restore import read_addresses, describe_address_change
+from splitbrain.harness.clusters.docker.restart_risks import (
+    Inspected,
+    assess_restart,
+    describe_moved_ports,
+    is_auto_removed,
+    read_host_ports,
+    suggest_repair,
+)
+from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.util.log_tail import quote_log
+from splitbrain.harness.core.protocols.target import Node
+
+LISTEN_TIMEOUT_S, POLL_INTERVAL_S = 20.0, 0.5
+
+
+class Baseline:
+    """The attached containers as they were before the first fault. All methods block."""
+
+    def __init__(self, engine: Engine, nodes: Sequence[Node]) -> None:
+        self._engine, self._names = engine, {node.name: node.label for node in nodes}
+        with engine.translate_errors("looking at the containers"):
+            self._before = {node: engine.api.inspect_container(name) for node, name in self._names.items()}
+            self._listened = read_listening_ports(engine, self._before)
+
+    def list_warnings(self) -> list[str]:
+        """Describe what restarting the containers would break or change."""
+        risks = [assess_restart(self._names[node], inspected) for node, inspected in self._before.items()]
+        return [text for each in risks for text in (each.breaks, *each.changes) if text]
+
+    def refuse_deletion(self, nodes: Sequence[str]) -> None:
+        """Raise Unsupported if stopping these nodes would make Docker delete a container."""
+        if doomed := [self._names[node] for node in nodes if is_auto_removed(self._before[node])]:
+            raise Unsupported(f"Docker would delete {', '.join(doomed)}, started with --rm; to test restarts, start it without --rm")
+
+    def describe_changes(self, serves: Mapping[str, bool], skipped: Collection[str], logs: Path) -> list[dict[str, str]]:
+        """Return the fields of a `left-behind` event for each lasting change.
+
+        `serves` holds the target's answer for the nodes that it checked; other restarted nodes must listen on a port again. `skipped` holds
+        finished jobs and containers that their owner stopped.
+        """
+        with self._engine.translate_errors("looking at the containers"):
+            deadline = Deadline(LISTEN_TIMEOUT_S)
+            while True:
+                now = {node: inspected for node, inspected in self._inspect().items() if node not in skipped}
+                silent = self._find_silent({node: inspected for node, inspected in now.items() if node not in serves})
+                if not silent or not deadline.left():
+                    break
+                time.sleep(POLL_INTERVAL_S)
+        down = {node: "does not serve" for node, good in serves.items() if not good} | silent
+        found = []
+        for node, inspected in now.items():
+            name, before = self._names[node], self._before[node]
+            why, addresses = down.get(node), describe_address_change(read_addresses(before), read_addresses(inspected))
+            changes = {
+                "down": why and f"{name} is still down (it {why}){quote_log(logs, node)}; to repair it, {suggest_repair(name, inspected)}",
+                "port": describe_moved_ports(name, read_host_ports(before), read_host_ports(inspected)),
+                "address": addresses and f"{name} has {addresses}; restart the programs that remember its old address",
+            }
+            found += [{"node": node, "what": what, "says": message} for what, message in changes.items() if message]
+        return found
+
+    def _inspect(self) -> dict[str, Inspected]:
+        """Inspect the containers, omitting those that their owner has removed."""
+        found = {}
+        for node, name in self._names.items():
+            with contextlib.suppress(NotFound):
+                found[node] = self._engine.api.inspect_container(name)
+        return found
+
+    def _find_silent(self, now: Mapping[str, Inspected]) -> dict[str, str]:
+        """Return node -> why a restarted container does not seem to work."""
+        restarted = {
+            node: inspected
+            for node, inspected in now.items()
+            if inspected["State"]["StartedAt"] != self._before[node]["State"]["StartedAt"]
+        }
+        listening = read_listening_ports(self._engine, restarted)
+        found = {}
+        for node, inspected in restarted.items():
+            if not inspected["State"]["Running"] or inspected["State"].get("Restarting"):
+                if inspected["State"]["ExitCode"] or self._listened[node]:  # otherwise a job that has finished
+                    found[node] = f"ended with code {inspected['State']['ExitCode']} after its restart"
+            elif self._listened[node] and not listening[node]:
+                found[node] = f"no longer listens on port {', '.join(map(str, self._listened[node]))}"
+        return found

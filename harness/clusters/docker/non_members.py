@@ -1,0 +1,78 @@
+"""Finds attached containers that are not members of the target: it does not recognise them, or nothing listens on its client port.
+
+`--compose shop` selects the databases, but also web servers, Sentinels and exporters, and users should not have to sort them by hand. A
+service is expected to listen within the target's `ready_timeout` of its container's start, so only younger containers are waited for.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime
+
+import msgspec
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.clusters.docker.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.engine import Engine
+from splitbrain.harness.clusters.docker.facts import inspect_containers
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
+from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances, describe_undetected, can_detect
+from splitbrain.harness.core.protocols.target import Node, Target
+
+MAX_STARTUP_WAIT_S, POLL_INTERVAL_S = 60.0, 0.5
+
+
+async def find_non_members(
+    endpoints: Endpoints, seen: Mapping[str, ContainerSnapshot], called: Callable[[str], str], ports: Sequence[int], limit_s: float, say: Say
+) -> dict[str, str]:
+    """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
+
+    async def listens(node: str) -> bool:
+        return any(await asyncio.gather(*(endpoints.is_listening(node, port, seen[node]) for port in ports)))
+
+    async def find_not_listening(nodes: Sequence[str]) -> list[str]:
+        found = await asyncio.gather(*(listens(node) for node in nodes))
+        return [node for node, open_ in zip(nodes, found, strict=True) if not open_]
+
+    not_listening = await find_not_listening(sorted(seen, key=lambda node: (len(node), node)))
+    if len(not_listening) == len(seen):
+        return {}
+    which = f"port {' or '.join(map(str, ports))}"
+    announced, startup_s = False, scale_limit(min(limit_s, MAX_STARTUP_WAIT_S))
+    while starting := [node for node in not_listening if time.time() - _start_time(seen[node]) < startup_s]:
+        if not announced:
+            say(f"nothing listens on {which} yet of {', '.join(map(called, starting))}: they have just started, so the run waits")
+        announced = True
+        await asyncio.sleep(POLL_INTERVAL_S)
+        still = await find_not_listening(starting)
+        not_listening = [node for node in not_listening if node not in starting or node in still]
+    return dict.fromkeys(not_listening, f"nothing listens on {which} there")
+
+
+def _start_time(seen: ContainerSnapshot) -> float:
+    """Return a container's start time in seconds since 1970, or 0 if it is unknown."""
+    try:
+        return datetime.fromisoformat(f"{seen.started[:19]}+00:00").timestamp()
+    except ValueError:
+        return 0.0
+
+
+def detect_members(engine: Engine, target: Target, nodes: Sequence[Node]) -> tuple[list[Node], dict[str, str]]:
+    """Let the target detect its instances among the containers, and set the target options that follow from them.
+
+    Return the nodes with their instances, and node -> why it is not one of the target's. If the target detects none, return the nodes
+    unchanged and {}; the client port then decides.
+    """
+    if not can_detect(target):
+        return list(nodes), {}
+    seen = inspect_containers(engine, nodes)
+    instances = detect_instances(target, seen)
+    if not instances:
+        return list(nodes), {}
+    adopt_instance_options(target, instances)
+    by_name = {name: instance_for_node(instance, seen[name]) for name, instance in instances.items()}
+    others = {name: describe_undetected(container) for name, container in seen.items() if name not in instances}
+    return [msgspec.structs.replace(each, instance=by_name.get(each.name)) for each in nodes], others

@@ -1,0 +1,57 @@
+"""Tracks the data that a run writes into an attached system, which outlives the run and would otherwise keep every key.
+
+The target's `tidy` removes everything that has the run's prefix. That happens at the end of the run, or after a kill -9 in
+`leftover_data.py`, which reads a label that was put on the run's record (`record.py`) before the first write.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from pathlib import Path
+from sys import modules
+from typing import Any
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.clusters.docker.engine import LABEL
+from splitbrain.harness.core.node_roles import make_target_site
+from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.util.user_code import call_hook
+
+WROTE_LABEL = f"{LABEL}.wrote"
+REMOVE_TIMEOUT_S, RETRY_INTERVAL_S = 20.0, 0.5
+USER_MODULE_PREFIX = "splitbrain_user_"  # the registry's prefix for modules from users' files
+
+
+def cleanup_label(target: Target, run_id: str, keep: bool) -> dict[str, str]:
+    """Return the record label that names the target class able to remove the run's data, or {} if there is nothing to remove."""
+    cls = type(target)
+    if keep or cls.tidy is Target.tidy:
+        return {}
+    file = modules[cls.__module__].__file__ or ""
+    location = str(Path(file).absolute()) if cls.__module__.startswith(USER_MODULE_PREFIX) else cls.__module__
+    declared = {name: each for name, each in get_declared_options(cls).items() if not each.secret}
+    options = {name: target.opt[name] for name, each in declared.items() if target.opt.get(name, each.default) != each.default}
+    options |= target.variables  # for a secret, store only its variable's name
+    return {WROTE_LABEL: json.dumps({"target": f"{location}:{cls.__name__}", "prefix": data_prefix(run_id), "options": options})}
+
+
+def data_prefix(run_id: str) -> str:
+    """Return the prefix of all names that a run's workload creates."""
+    return f"{run_id}-"
+
+
+async def remove_run_data(target: Target, there: Any, run_id: str) -> tuple[int, str]:
+    """Remove the run's data, retrying because a node may have just restarted.
+
+    Return how many items were removed, and why some may be left ("" if none are). `there` is the cluster, or a site of the target's nodes.
+    """
+    site, deadline = make_target_site(there), time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
+    while True:
+        try:
+            return await asyncio.wait_for(call_hook(target.tidy, site, data_prefix(run_id)), max(RETRY_INTERVAL_S, deadline - time.monotonic())), ""
+        except Exception as error:  # the target's code may fail in any way
+            if time.monotonic() > deadline:
+                return 0, f"what the run wrote ({data_prefix(run_id)}…) may still be there: {str(error) or type(error).__name__}"
+        await asyncio.sleep(RETRY_INTERVAL_S)

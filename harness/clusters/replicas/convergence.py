@@ -1,0 +1,230 @@
+"""Measures whether the replicas become equal again after a heal, and how long that takes. This does not affect the verdict.
+
+A quorum read hides writes that a replica missed, so only comparing the replicas shows whether repairs work. All nodes are compared once a
+second, and four times a second after a heal until they are equal. The wait after a comparison is at least ten times its duration, so a
+large database is compared less often. A heal interrupts that wait, and the first waits after it are shorter.
+
+The load continues after a heal, so some keys always differ briefly. A difference is attributed to the faults if two consecutive comparisons
+after the heal find it, and counts as repaired once one comparison finds the entry equal. The last comparison comes after the load has ended
+and the system has settled, so entries that differ then stay different.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.op import FAIL, INVOKE, Op
+from splitbrain.harness.clusters.replicas.differences import Difference, Dump, Entry, ReplicaSnapshot, format_difference, find_differences, snapshot_replicas
+from splitbrain.harness.core.protocols.target import Access, Target
+
+POLL_INTERVAL_S, DIVERGED_POLL_INTERVAL_S = 1.0, 0.25
+CONFIRM_DELAY_S = 0.05  # after the first comparison, so that pending writes can arrive
+WAIT_FACTOR = 10  # minimum wait, in multiples of a comparison's duration
+# Per node. Comparing more would delay the clients and the verdict, so it is only done when the final reads wait for the replicas.
+MAX_ENTRIES = 100_000
+TOO_LARGE_REASON = f"it held more than {MAX_ENTRIES:,} entries, too many to compare"
+DUMP_TIMEOUT_S = 1.0  # for one node, also if it is paused
+MAX_EXAMPLES, MAX_LIST_ELEMENTS = 8, 20  # number of stored keys, and of elements in a list
+MAX_HEALS_SHOWN = 4  # number of latest heals in the report
+MAX_POINTS = 400  # per time series in the report
+MAX_DROPS = 20  # the largest drops in a node's entry count are kept
+
+
+class Heal(msgspec.Struct):
+    """A period without faults, starting at `at_s`. `apart` entries differed; `equal_after_s` is None if they still did when it ended."""
+
+    at_s: float
+    apart: int = 0
+    equal_after_s: float | None = None
+
+
+class EntryDrop(msgspec.Struct):
+    """A drop in the number of entries on a node, from `before` to `after`, between two comparisons."""
+
+    node: str
+    between_s: tuple[float, float]
+    before: int
+    after: int
+
+
+class ConvergenceResult(msgspec.Struct):
+    """The content of the event `convergence` and of the same block in results.json. docs/results.md describes the fields."""
+
+    keys: int = 0
+    worst: int = 0
+    heals: list[Heal] = []
+    still: int = 0
+    still_keys: int = 0
+    examples: list[Difference] = []
+    silent: dict[str, str] = {}
+    course: list[tuple[float, int]] = []
+    held: dict[str, list[tuple[float, int]]] = {}
+    shrank: list[EntryDrop] = []
+
+    def record_differences(self, at_s: float, entries: int) -> None:
+        """Record how many entries differ. Of consecutive equal counts, only the first and last are kept."""
+        self.worst = max(self.worst, entries)
+        if len(self.course) > 1 and self.course[-1][1] == self.course[-2][1] == entries:
+            self.course.pop()
+        _add_point(self.course, at_s, entries)
+
+    def record_sizes(self, begun_s: float, ended_s: float, dumps: Mapping[str, Dump]) -> None:
+        """Record how many entries each node holds, and any drop since the previous comparison."""
+        for node, dump in dumps.items():
+            course = self.held.setdefault(node, [])
+            now = sum(len(value) if isinstance(value, list) else 1 for value in dump.values())
+            if course and course[-1][1] > now:
+                self.shrank.append(EntryDrop(node, (course[-1][0], round(ended_s, 2)), course[-1][1], now))
+                self.shrank.sort(key=lambda one: one.after - one.before)
+                del self.shrank[MAX_DROPS:]
+            _add_point(course, begun_s, now)
+
+
+class Convergence:
+    """Compares the replicas during a run. Run `watch` alongside the load, pass nemesis operations to `observe`, then `conclude`."""
+
+    def __init__(self, target: Target, accesses: Sequence[Access], prefix: str, now: Callable[[], int]) -> None:
+        self.target, self.accesses, self.prefix, self.now = target, accesses, prefix, now
+        self.nodes = [access.node for access in accesses]
+        self.result = ConvergenceResult()
+        self.active_faults: dict[Any, Any] = {}  # active faults: index of the invocation -> process
+        self.heal: Heal | None = None  # the last one; None before the first fault
+        self.had_fault = False  # whether a fault has taken effect since the last heal
+        self.healed_event = asyncio.Event()
+        self.unrepaired: set[Entry] = set()  # entries that differed after this heal and have not been equal since
+        self.compared = 0  # comparisons since this heal in which all nodes answered
+        self.looks = 0
+        self.apart: list[Difference] = []  # in the last comparison
+        self.still_s = 0.0  # time between the first and the last comparison with exactly these differences
+        self.waited_for = False  # whether final reads wait for the replicas
+        self._changed_s = 0.0
+
+    def observe(self, op: Op) -> None:
+        """Update the set of active faults from a nemesis operation."""
+        if op.f != "heal" and op.type == INVOKE:
+            self.active_faults[op.index] = op.process
+            return
+        value = op.value if isinstance(op.value, dict) else {}
+        if op.f == "heal" and op.type != INVOKE:
+            ended = [index for index in self.active_faults if value.get("of") in (index, "all")]
+        elif op.f != "heal" and (op.type == FAIL or op.f == "restart" or value.get("over")):  # faults without lasting effect
+            ended = [index for index, process in self.active_faults.items() if process == op.process]
+        else:
+            return
+        for index in ended:
+            del self.active_faults[index]
+        self.had_fault |= bool(ended) and (op.f == "heal" or op.type != FAIL)  # a refused fault had no effect
+        if self.had_fault and not self.active_faults:
+            self.heal, self.compared, self.had_fault = Heal(round(self.now() / 1e9, 2)), 0, False
+            self.result.heals.append(self.heal)
+            self.healed_event.set()
+
+    @property
+    def silent(self) -> Mapping[str, str]:
+        """Nodes that did not answer in the last comparison, with the reason."""
+        return self.result.silent
+
+    @property
+    def current_heal(self) -> Heal | None:
+        """The last heal, or None while a fault is active."""
+        return None if self.active_faults else self.heal
+
+    async def watch(self) -> None:
+        """Compare until cancelled."""
+        while True:
+            begun = self.now()
+            if self.waited_for or not self._find_large_nodes():
+                await self._compare()
+            apart = self.waited_for or (self.current_heal is not None and self.current_heal.equal_after_s is None)
+            every_s = POLL_INTERVAL_S if not apart else CONFIRM_DELAY_S if self.compared == 1 else DIVERGED_POLL_INTERVAL_S
+            rest = min(WAIT_FACTOR, self.compared) if apart and not self.result.silent else WAIT_FACTOR  # short waits at first, then longer ones
+            try:
+                await asyncio.wait_for(self.healed_event.wait(), max(every_s, rest * (self.now() - begun) / 1e9))
+            except TimeoutError:
+                continue
+            self.healed_event.clear()
+
+    async def conclude(self) -> Mapping[str, Any]:
+        """Make the last comparison and return the result as a dict."""
+        result = self.result
+        if not self.waited_for and (large := self._find_large_nodes()):
+            result.silent = dict.fromkeys(large, TOO_LARGE_REASON)
+            return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
+        apart = await self._compare()
+        result.still, result.still_keys = sum(len(each.entries) for each in apart), len(apart)
+        result.examples = [each.truncate(MAX_LIST_ELEMENTS) for each in apart[:MAX_EXAMPLES]]
+        return msgspec.to_builtins(result, enc_hook=str)  # type: ignore[no-any-return]
+
+    def _find_large_nodes(self) -> list[str]:
+        """Return the nodes that held more than MAX_ENTRIES entries in the last comparison."""
+        return [node for node, course in self.result.held.items() if course[-1][1] > MAX_ENTRIES]
+
+    async def _compare(self) -> list[Difference]:
+        heal, begun_s, at_s = self.current_heal, time.monotonic(), self.now() / 1e9
+        snapshot = await snapshot_replicas(self.target, self.accesses, self.prefix, DUMP_TIMEOUT_S)
+        self.result.record_sizes(at_s, self.now() / 1e9, snapshot.dumps)
+        apart = await asyncio.to_thread(find_differences, snapshot.dumps, self.target, self.nodes)  # so that the clients' ops continue
+        entries = {entry for each in apart for entry in each.entries}
+        if apart != self.apart or not self.looks:
+            self.apart, self._changed_s = apart, begun_s
+        self.looks, self.still_s = self.looks + 1, begun_s - self._changed_s
+        self.result.keys = len(set().union(*snapshot.dumps.values()))
+        self.result.record_differences(at_s, len(entries))
+        self.result.silent = dict(snapshot.silent)
+        if heal is not None and heal is self.current_heal:  # otherwise a fault or heal came in between
+            self._track_repairs(entries, snapshot, heal)
+        return apart
+
+    def _track_repairs(self, entries: set[Entry], snapshot: ReplicaSnapshot, heal: Heal) -> None:
+        """Mark entries that are now equal as repaired. Skip comparisons with an unresponsive node, since it may hold anything."""
+        if snapshot.silent:
+            return
+        if self.compared:
+            self.unrepaired &= entries
+            heal.apart = max(heal.apart, len(self.unrepaired))
+        else:
+            self.unrepaired = entries
+        self.compared += 1
+        if not self.unrepaired and heal.equal_after_s is None:
+            heal.equal_after_s = round(self.now() / 1e9 - heal.at_s, 2)
+
+
+def _add_point(course: list[tuple[float, int]], at_s: float, value: int) -> None:
+    """Append a point to a time series, dropping every other point when it gets too long."""
+    course.append((round(at_s, 2), value))
+    if len(course) > MAX_POINTS:
+        del course[1:-1:2]
+
+
+def format_convergence(told: Mapping[str, Any], judged: bool = False) -> list[str]:
+    """Describe the result for the report. `judged` means that a checker found the same, so it is part of the verdict."""
+    lines = []
+    worst = f"{_format_entry_count(told['worst'])} different at the worst moment"
+    if told["still"]:
+        keys, aside = f"{told['still_keys']} of {told['keys']} keys", "" if judged else "; this does not affect the verdict"
+        lines.append(f"replicas still differ at the end, in {keys} ({_format_entry_count(told['still'])}){aside}:")
+        lines += [f"  {format_difference(msgspec.convert(example, Difference))}" for example in told["examples"][:3]]
+    elif told["silent"]:
+        lines.append(f"replicas: not all could be compared at the end; {worst}")
+    elif told["keys"]:
+        lines.append(f"replicas: all equal at the end; {worst}")
+    if (count := len(told["heals"])) > MAX_HEALS_SHOWN:
+        lines.append(f"  the last {MAX_HEALS_SHOWN} of {count} heals:")
+    lines += [f"  healed at {heal['at_s']:.1f} s: {_describe_heal(heal, heal is told['heals'][-1])}" for heal in told["heals"][-MAX_HEALS_SHOWN:]]
+    return lines + [f"  {node} {'was left out' if why == TOO_LARGE_REASON else 'did not answer'}: {why}" for node, why in told["silent"].items()]
+
+
+def _describe_heal(heal: Mapping[str, Any], last: bool) -> str:
+    after, apart = heal["equal_after_s"], f"{_format_entry_count(heal['apart'])} different then, " if heal["apart"] else ""
+    if after is None:
+        return f"{apart}not seen equal by the {'end' if last else 'next fault'}"
+    return f"{apart}equal {after:g} s later" if apart else "no difference"
+
+
+def _format_entry_count(count: int) -> str:
+    return "1 entry" if count == 1 else f"{count} entries"

@@ -1,0 +1,447 @@
+"""The supervisor: the process on an ssh host that starts the node's service, forwards its output, and kills it when the run ends.
+
+A host has no container or namespace that would clean up after a run, so the supervisor does. Its stdin is the ssh connection. When that
+closes for any reason, it kills every process of the service, unmounts the node's disk and removes the run's directory.
+
+Invariant: every process of the service is a descendant of the supervisor, even one that daemonizes, because the supervisor adopts orphans
+(PR_SET_CHILD_SUBREAPER). If the supervisor itself is killed, Linux kills the service (PR_SET_PDEATHSIG), and the disk, which only they can
+see, is unmounted. `sweep.py` removes whatever remains then.
+
+This file is copied to the host as a script. It needs only the standard library of Python 3.9, and root, so that it can kill all processes
+and run the service as the right user. It speaks JSON lines:
+
+    stdin    {"id", "do": "start"|"kill"|"stop"|"status"|"exec"|"end_exec"|"put"|"get"|"empty"|"addresses"|"disk", ...}
+    stdout   {"id", "ok"|"error"}, and unprompted: {"ready": pid}, {"log": [line, ...]}, {"exit": code, "asked": bool}
+"""
+
+from __future__ import annotations
+
+import base64
+import ctypes
+import fcntl
+import json
+import os
+import pwd
+import queue
+import re
+import select
+import shutil
+import signal
+import subprocess
+import sys
+import threading
+import time
+from typing import IO, Any
+
+Request = dict[str, Any]
+PR_SET_CHILD_SUBREAPER, PR_SET_PDEATHSIG = 36, 1  # prctl
+CLONE_NEWNS, MS_REC, MS_SLAVE, MNT_DETACH = 0x20000, 1 << 14, 1 << 19, 2  # unshare, mount, umount2
+DISK_LIMIT_S = 25.0
+PIPE_BYTES, SET_PIPE_SIZE = 1 << 20, 1031
+POLL_INTERVAL_S = 0.05
+KILL_LIMIT_S = 10.0
+MAX_QUEUED_MESSAGES = 50_000  # batches of output queued for a slow harness; further ones are dropped
+MAX_OUTPUT_BYTES = 1 << 20  # only the last bytes of a command's output are kept
+RUN_DIRECTORY = re.compile(r"/var/tmp/splitbrain-[a-z0-9]+")
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class Supervisor:
+    """Supervises one node's service. A command `X` is handled by the method `do_X`."""
+
+    def __init__(self, root: str, user: str) -> None:
+        self.root, self.user = root, user
+        self.service: subprocess.Popen[bytes] | None = None
+        self.code: int | None = None
+        self.expected = False
+        self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
+        self.forking = threading.Lock()
+        self.disk = ""  # mount point of the node's file system
+        self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
+        self.partial_line = b""
+        self.out: queue.Queue[dict[str, Any]] = queue.Queue()
+        threading.Thread(target=self._write, daemon=True).start()
+
+    def serve(self) -> None:
+        """Execute commands until stdin closes."""
+        rest = b""
+        while True:
+            pipe = self._pipe()
+            waiting: list[Any] = [0, *([pipe] if pipe is not None else [])]
+            ready = select.select(waiting, [], [], POLL_INTERVAL_S)[0]
+            if pipe is not None and pipe in ready:
+                self._read(pipe)
+            self._check_exit()
+            if 0 in ready:
+                try:
+                    data = os.read(0, 1 << 16)
+                except BlockingIOError:
+                    continue
+                if not data:
+                    return
+                *lines, rest = (rest + data).split(b"\n")
+                for line in lines:
+                    self._handle(json.loads(line))
+
+    def _pipe(self) -> IO[bytes] | None:
+        """Return the service's output pipe, or None if it is closed."""
+        pipe = self.service.stdout if self.service is not None else None
+        return None if pipe is None or pipe.closed else pipe
+
+    def _handle(self, request: Request) -> None:
+        if request["do"] == "exec":  # may take long, so it runs in a thread
+            threading.Thread(target=self._exec, args=(request,), daemon=True).start()
+            return
+        try:
+            self.send({"id": request["id"], "ok": getattr(self, f"do_{request['do']}")(request)})
+        except (OSError, KeyError, ValueError, subprocess.SubprocessError) as error:
+            self.send({"id": request["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
+
+    def do_start(self, ask: Request) -> dict[str, Any]:
+        """Start the service unless it runs."""
+        if self.service is not None and self.code is None:
+            return {"started": False}
+        self._kill_processes()  # remaining processes of the last start
+        owner = pwd.getpwnam(ask["user"] or self.user)
+        for folder in (ask["data"], ask["conf"]):
+            os.makedirs(folder, exist_ok=True)
+            os.chown(folder, owner.pw_uid, owner.pw_gid)
+        for name, content in ask["files"].items():
+            self._write_file(os.path.join(ask["conf"], name), content.encode(), owner)
+        base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
+        self.code, self.expected, self.partial_line = None, False, b""
+        self.service = subprocess.Popen(
+            ask["argv"],
+            env={**base_env, **ask["env"]},
+            cwd=ask["data"],
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=True,
+            user=owner.pw_uid,
+            group=owner.pw_gid,
+            extra_groups=os.getgrouplist(owner.pw_name, owner.pw_gid),
+            preexec_fn=_die_with_supervisor,
+        )
+        pipe = self._pipe()
+        assert pipe is not None
+        os.set_blocking(pipe.fileno(), False)
+        try:
+            fcntl.fcntl(pipe.fileno(), SET_PIPE_SIZE, PIPE_BYTES)
+        except OSError:
+            pass
+        return {"started": True}
+
+    def do_kill(self, ask: Request) -> dict[str, Any]:
+        """Send SIGKILL to the node's processes until none is left. An earlier exit of the service is still reported as unexpected."""
+        self._check_exit()
+        if self.service is not None and self.code is None:
+            self.expected = True
+        self._kill_processes()
+        return {}
+
+    def do_stop(self, ask: Request) -> dict[str, Any]:
+        """Send SIGTERM to the service and kill what is left after limit_s. Return {"late": whether the service had to be killed}."""
+        self._check_exit()
+        if self.service is None or self.code is not None:
+            return {"late": False}
+        self.expected = True
+        self.service.send_signal(signal.SIGTERM)
+        deadline = time.monotonic() + ask["limit_s"]
+        while self.code is None and time.monotonic() < deadline:
+            pipe = self._pipe()
+            if pipe is not None and select.select([pipe], [], [], 0.01)[0]:
+                self._read(pipe)
+            self._check_exit()
+        late = self.code is None
+        self._kill_processes()
+        return {"late": late}
+
+    def do_status(self, ask: Request) -> dict[str, Any]:
+        """Return whether the service runs, the pids of all the node's processes, and the exit code."""
+        return {"running": self.service is not None and self.code is None, "pids": self._node_processes(), "code": self.code}
+
+    def do_put(self, ask: Request) -> dict[str, Any]:
+        """Write a file as the service's user."""
+        self._write_file(ask["path"], base64.b64decode(ask["content"]), pwd.getpwnam(ask["user"] or self.user))
+        return {}
+
+    def do_get(self, ask: Request) -> dict[str, Any]:
+        """Read a file."""
+        with open(ask["path"], "rb") as file:
+            return {"content": base64.b64encode(file.read()).decode()}
+
+    def do_empty(self, ask: Request) -> dict[str, Any]:
+        """Remove a folder's content, but keep the folder."""
+        for entry in os.scandir(ask["path"]) if os.path.isdir(ask["path"]) else ():
+            if entry.is_dir(follow_symlinks=False):
+                shutil.rmtree(entry.path)
+            else:
+                os.unlink(entry.path)
+        return {}
+
+    def do_end_exec(self, ask: Request) -> dict[str, Any]:
+        """Kill a command of `exec` with its children."""
+        if ask["name"] in self.commands:
+            _kill_group(self.commands[ask["name"]])
+        return {}
+
+    def do_addresses(self, ask: Request) -> dict[str, Any]:
+        """Return every address of this host except loopback."""
+        return {"addresses": host_addresses()}
+
+    def do_disk(self, ask: Request) -> dict[str, Any]:
+        """Create a file system for the node by running the fault agent's program, and return its {"code", "out", "err"}.
+
+        It is mounted in a mount namespace that only the supervisor and its children share, so it disappears with them.
+        """
+        if _libc.unshare(CLONE_NEWNS) != 0 or _libc.mount(b"none", b"/", None, MS_REC | MS_SLAVE, None) != 0:
+            return {"code": 1, "out": "", "err": f"cannot create a mount namespace: {os.strerror(ctypes.get_errno())}"}
+        argv = [sys.executable, "-I", os.path.join(self.root, "agent.zip"), *ask["arguments"]]
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=DISK_LIMIT_S)
+        self.disk = ask["mount"]
+        if done.returncode == 0:
+            devices = json.loads(done.stdout).get("devices", {})
+            self.device_fds += [os.open(device, os.O_RDONLY | os.O_CLOEXEC) for device in devices.values()]
+        return {"code": done.returncode, "out": done.stdout, "err": done.stderr}
+
+    def _write_file(self, path: str, content: bytes, owner: pwd.struct_passwd) -> None:
+        folder = os.path.dirname(path)
+        missing: list[str] = []
+        while folder and not os.path.isdir(folder):
+            missing.append(folder)
+            folder = os.path.dirname(folder)
+        for folder in reversed(missing):
+            os.mkdir(folder)
+            os.chown(folder, owner.pw_uid, owner.pw_gid)
+        with open(path, "wb") as file:
+            file.write(content)
+        os.chown(path, owner.pw_uid, owner.pw_gid)
+
+    def _exec(self, request: Request) -> None:
+        owner, name = pwd.getpwnam(self.user), request.get("name") or str(request["id"])
+        base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
+        try:
+            with self.forking:  # until it is registered, a kill would take it for part of the service
+                done = subprocess.Popen(
+                    request["argv"],
+                    env={**base_env, **request.get("env", {})},
+                    cwd=request["cwd"] if os.path.isdir(request["cwd"]) else "/",
+                    stdin=subprocess.PIPE,  # closes if the supervisor is killed; the wrapping shell then kills the command
+                    stdout=subprocess.PIPE,
+                    stderr=subprocess.PIPE,
+                    start_new_session=True,
+                    user=owner.pw_uid,
+                    group=owner.pw_gid,
+                    extra_groups=os.getgrouplist(owner.pw_name, owner.pw_gid),
+                )
+                self.commands[name] = done
+        except (OSError, subprocess.SubprocessError) as error:
+            self.send({"id": request["id"], "ok": {"code": 127, "out": "", "err": str(error)}})
+            return
+        late, out, err = _wait_for_command(done, request["timeout_s"])
+        code = 124 if late else done.returncode if done.returncode >= 0 else 128 - done.returncode
+        err += f"no end within {request['timeout_s']:g} s".encode() if late else b""
+        self.commands.pop(name)
+        self.send({"id": request["id"], "ok": {"code": code, "out": out.decode(errors="replace"), "err": err.decode(errors="replace")}})
+
+    def _read(self, pipe: IO[bytes]) -> None:
+        try:
+            data = os.read(pipe.fileno(), 1 << 16)
+        except BlockingIOError:
+            return
+        if not data:
+            pipe.close()
+        *lines, self.partial_line = (self.partial_line + data).split(b"\n")
+        if not data and self.partial_line:
+            lines, self.partial_line = [self.partial_line], b""
+        if lines and self.out.qsize() < MAX_QUEUED_MESSAGES:
+            self.send({"log": [line.decode(errors="replace") for line in lines]})
+
+    def _check_exit(self) -> None:
+        """Report the service's exit, after its last output, if it has just exited."""
+        if self.service is None or self.code is not None or self.service.poll() is None:
+            return
+        self.code = self.service.returncode
+        while (pipe := self._pipe()) is not None and select.select([pipe], [], [], 0)[0]:
+            self._read(pipe)  # its last output
+        self.send({"exit": self.code, "asked": self.expected})
+
+    def _node_processes(self) -> list[int]:
+        """Return the node's live processes: all descendants of the supervisor, except commands started by `exec`."""
+        with self.forking:
+            return self._descendants()
+
+    def _descendants(self) -> list[int]:
+        """Walk /proc for the live descendants, reaping adopted zombies on the way."""
+        children: dict[int, list[int]] = {}
+        states: dict[int, bytes] = {}
+        for name in os.listdir("/proc"):
+            if name.isdigit():
+                try:
+                    with open(f"/proc/{name}/stat", "rb") as file:
+                        fields = file.read().rpartition(b")")[2].split()
+                except OSError:
+                    continue
+                children.setdefault(int(fields[1]), []).append(int(name))
+                states[int(name)] = fields[0]
+        found: list[int] = []
+        commands = {command.pid for command in list(self.commands.values())}
+        pending = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
+        while pending:
+            pid = pending.pop()
+            if states[pid] not in (b"Z", b"X"):
+                found.append(pid)
+            elif pid in children.get(os.getpid(), ()) and (self.service is None or pid != self.service.pid):
+                _reap(pid)
+            pending += children.get(pid, ())
+        return sorted(found)
+
+    def _kill_processes(self) -> None:
+        deadline = time.monotonic() + KILL_LIMIT_S
+        while pids := self._node_processes() or self._node_processes():  # one scan can miss a child whose parent is just exiting
+            for pid in pids:
+                try:
+                    os.kill(pid, signal.SIGKILL)
+                except ProcessLookupError:
+                    pass
+            if time.monotonic() > deadline:
+                raise OSError(f"processes {pids} do not die")
+            time.sleep(0.002)
+        if self.service is not None:
+            self.service.wait(KILL_LIMIT_S)
+            self._check_exit()
+
+    def send(self, line: dict[str, Any]) -> None:
+        """Queue a line for the harness. A separate thread writes it, so a harness that does not read cannot block the supervisor."""
+        self.out.put(line)
+
+    def _write(self) -> None:
+        while True:
+            data = json.dumps(self.out.get()).encode() + b"\n"
+            while data:
+                try:
+                    data = data[os.write(1, data) :]
+                except BlockingIOError:
+                    select.select([], [1], [])
+                except OSError:
+                    return  # the harness is gone, which closes stdin too
+
+    def clean_up(self) -> None:
+        """Kill all processes, release the disk and remove the run's directory."""
+        for command in list(self.commands.values()):
+            _kill_group(command)
+        try:
+            self._kill_processes()
+        except (OSError, subprocess.SubprocessError) as error:
+            print(f"the keeper: {error}", file=sys.stderr)
+        if self.disk:
+            _libc.umount2(os.fsencode(self.disk), MNT_DETACH)
+        while self.device_fds:
+            os.close(self.device_fds.pop())
+        if RUN_DIRECTORY.fullmatch(self.root) and not os.path.islink(self.root):
+            shutil.rmtree(self.root, ignore_errors=True)
+
+
+def _reap(pid: int) -> None:
+    try:
+        os.waitpid(pid, os.WNOHANG)
+    except ChildProcessError:
+        pass
+
+
+def _kill_group(command: subprocess.Popen[bytes]) -> None:
+    if command.poll() is None:
+        try:
+            os.killpg(command.pid, signal.SIGKILL)
+        except ProcessLookupError:
+            pass
+
+
+def _wait_for_command(command: subprocess.Popen[bytes], limit_s: float) -> tuple[bool, bytes, bytes]:
+    """Wait for a command, killing it after `limit_s`. Return whether it timed out, and the tails of its stdout and stderr."""
+    assert command.stdout is not None and command.stderr is not None
+    output = {command.stdout.fileno(): b"", command.stderr.fileno(): b""}
+    waiting, deadline, late = list(output), time.monotonic() + limit_s, False
+    while True:
+        exited = command.poll() is not None
+        ready = select.select(waiting, [], [], POLL_INTERVAL_S)[0]
+        for pipe in ready:
+            data = os.read(pipe, 1 << 16)
+            output[pipe] = (output[pipe] + data)[-MAX_OUTPUT_BYTES:]
+            if not data:
+                waiting.remove(pipe)
+        if exited and not ready:  # do not wait for EOF: a background process may keep the pipes open
+            break
+        if not exited and time.monotonic() > deadline:
+            late = True
+            _kill_group(command)
+    for each in (command.stdin, command.stdout, command.stderr):
+        assert each is not None
+        each.close()
+    out, err = output.values()
+    return late, out, err
+
+
+def _die_with_supervisor() -> None:
+    _libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+
+
+def host_addresses() -> list[str]:
+    """Return the host's addresses except loopback: IPv4 from Linux's routing trie, IPv6 from its list of interfaces."""
+    found: list[str] = []
+    last = ""
+    try:
+        with open("/proc/net/fib_trie") as file:
+            for line in file:
+                words = line.split()
+                if words[:1] == ["|--"]:
+                    last = words[1]
+                elif words == ["/32", "host", "LOCAL"] and not last.startswith("127."):
+                    found.append(last)
+    except OSError:
+        pass
+    try:
+        with open("/proc/net/if_inet6") as file:
+            for line in file:
+                digits, _, _, _, _, interface = line.split()
+                if interface != "lo":
+                    found.append(":".join(digits[i : i + 4] for i in range(0, 32, 4)))
+    except OSError:
+        pass
+    return sorted(set(found))
+
+
+class _Terminated(BaseException):
+    """Raised in the main thread on SIGTERM."""
+
+
+def _raise_terminated(*_: object) -> None:
+    raise _Terminated
+
+
+def main(root: str, user: str) -> int:
+    """Control one node's service until stdin closes."""
+    for number in (signal.SIGINT, signal.SIGHUP, signal.SIGPIPE):
+        signal.signal(number, signal.SIG_IGN)
+    signal.signal(signal.SIGTERM, _raise_terminated)
+    _libc.prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    with open("/proc/self/stat", "rb") as file:
+        started = file.read().rpartition(b")")[2].split()[19].decode()
+    with open(os.path.join(root, "keeper"), "w") as file:
+        file.write(f"{os.getpid()} {started}\n")  # tells `heal` that the run is past its start-up
+    supervisor = Supervisor(root, user)
+    supervisor.send({"ready": os.getpid()})
+    try:
+        supervisor.serve()
+    except _Terminated:
+        pass
+    supervisor.clean_up()
+    return 0
+
+
+if __name__ == "__main__":
+    code = main(sys.argv[1], sys.argv[2])
+    sys.stdout.flush()
+    os._exit(code)

@@ -1,0 +1,66 @@
+"""Runs kernels in parallel threads.
+
+Reading and checking a large history consists of a few long loops, many of them independent. Threads speed them up because kernels and
+numpy's larger functions release the GIL.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+from collections.abc import Callable
+from itertools import pairwise
+from typing import Any, TypeVar
+
+MIN_STEPS_PER_THREAD = 100_000  # fewer loop steps are not worth a thread
+MAX_PARTS = 4  # each part of a loop may need tables of its own
+T = TypeVar("T")
+U = TypeVar("U")
+
+
+def count_cores() -> int:
+    """Return the number of cores that this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def run_in_threads(work: Callable[[int], T], count: int) -> list[T]:
+    """Return [work(0), ..., work(count - 1)], computed in parallel. If any call raises, wait for all and raise the first error."""
+    results: list[Any] = [None] * count
+    errors: dict[int, BaseException] = {}
+
+    def run_one(number: int) -> None:
+        try:
+            results[number] = work(number)
+        except Exception as error:
+            errors[number] = error
+
+    threads, inline = [], [0][:count]  # the calling thread does number 0 itself, if there is one
+    for number in range(1, count):
+        thread = threading.Thread(target=run_one, args=(number,), daemon=True)
+        try:
+            thread.start()
+            threads.append(thread)
+        except RuntimeError:  # a memory or process limit allows no more threads
+            inline.append(number)
+    for number in inline:
+        run_one(number)
+    for thread in threads:
+        thread.join()
+    if errors:
+        raise errors[min(errors)]
+    return results
+
+
+def run_in_parts(work: Callable[[int, int], T], steps: int) -> list[T]:
+    """Split range(steps) into at most one part per core, and return `work(begin, end)` for each, computed in parallel."""
+    count = max(1, min(count_cores(), MAX_PARTS, steps // MIN_STEPS_PER_THREAD))
+    bounds = list(pairwise(steps * number // count for number in range(count + 1)))
+    return run_in_threads(lambda number: work(*bounds[number]), count)
+
+
+def run_both(one: Callable[[], T], other: Callable[[], U], steps: int) -> tuple[T, U]:
+    """Return the results of two calls of about `steps` loop steps each, computed in parallel if that is worthwhile."""
+    if steps < MIN_STEPS_PER_THREAD or count_cores() < 2:
+        return one(), other()
+    found: list[Any] = run_in_threads(lambda number: other() if number else one(), 2)
+    return found[0], found[1]

@@ -1,0 +1,93 @@
+"""Resolves the names that users give for nodes and containers, in any usual spelling.
+
+Users may call the second container of a compose service `redis`, `shop_redis_2`, `shop-redis-2`, `redis.2`, or give its id. Every option
+and schedule accepts all of these by the same rules. Exact matches take precedence over loose ones, so no name is shadowed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Sequence
+from typing import NamedTuple
+
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Node
+
+MAX_NAMES_SHOWN = 8
+_ID = re.compile(r"[0-9a-f]{4,64}")
+_FULL_ID_LENGTH = 64
+_SEPARATOR = re.compile(r"[,\s]+")
+
+
+class Aliases(NamedTuple):
+    """All names of one node or container.
+
+    key    the harness's name for it, such as n1
+    name   the unique name that its owner uses
+    group  a name that it shares with its replicas, such as a compose service
+    also   other spellings, and its full id
+    home   the project that the group belongs to
+    """
+
+    key: str
+    name: str
+    group: str = ""
+    also: tuple[str, ...] = ()
+    home: str = ""
+
+
+def list_node_aliases(nodes: Iterable[Node]) -> list[Aliases]:
+    """Return the names of each node: the harness's (n1), the one in its own cluster, and its service."""
+    return [Aliases(node.name, node.label or node.name, node.role if node.label else "", node.also) for node in nodes]
+
+
+def resolve_name(text: str, known: Sequence[Aliases]) -> list[Aliases]:
+    """Return the entry that `text` names, all entries of the group that it names, or []. Raise UsageError if it is ambiguous."""
+    folded = normalize_name(text)
+    # In order of precedence: exact matches, normalized matches, then a prefix of a container id.
+    matchers: Sequence[Callable[[Aliases], bool]] = (
+        lambda each: text == each.key,
+        lambda each: text == each.name,
+        lambda each: text == each.group,
+        lambda each: folded == normalize_name(each.name),
+        lambda each: folded == normalize_name(each.group),
+        lambda each: folded in map(normalize_name, each.also),
+        lambda each: bool(_ID.fullmatch(text.lower())) and any(len(a) == _FULL_ID_LENGTH and a.startswith(text.lower()) for a in each.also),
+    )
+    for number, matches in enumerate(matchers):
+        if found := [each for each in known if text and matches(each)]:
+            # rules 3 and 6 (name, id) must match only once
+            if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:
+                raise UsageError(f"{text!r} may be {' or '.join(each.name for each in found)}", way_out="write the whole name")
+            return found
+    return []
+
+
+def resolve_names(texts: Iterable[str], known: Sequence[Aliases]) -> tuple[list[Aliases], list[str]]:
+    """Resolve several texts, each a list of names separated by commas or spaces. Return the matches and the unknown names."""
+    found: list[Aliases] = []
+    missing: list[str] = []
+    for text in texts:
+        for part in [text] if resolve_name(text, known) else filter(None, _SEPARATOR.split(text)):
+            found += (resolved := resolve_name(part, known))
+            missing += [] if resolved else [part]
+    return found, missing
+
+
+def format_exclusions(left_out: Iterable[tuple[str, str]]) -> str:
+    """Format (name, reason) pairs as one line: "a, b (reason); c (another reason)"."""
+    by_why: dict[str, list[str]] = {}
+    for name, why in left_out:
+        by_why.setdefault(why, []).append(name)
+    return "; ".join(f"{format_name_list(names)} ({why})" for why, names in by_why.items())
+
+
+def format_name_list(names: Sequence[str]) -> str:
+    """Join names for a message, abbreviating a long list to "a, b and 3 more"."""
+    more = len(names) - MAX_NAMES_SHOWN
+    return ", ".join(names[:MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
+def normalize_name(text: str) -> str:
+    """Normalize a name: ignore case, and treat dot, hyphen and underscore alike."""
+    return re.sub(r"[._-]+", "-", text.casefold())

@@ -1,0 +1,79 @@
+"""The errors shown to users, the exceptions that clients raise, and the exit codes.
+
+Users should never see a traceback, so every mistake of the user or problem of the environment is a SplitbrainError. Bugs in Splitbrain are
+assertions.
+"""
+
+from __future__ import annotations
+
+from splitbrain.harness.core.masking import mask, mask_distinctive
+
+EXIT_VALID, EXIT_INVALID, EXIT_UNKNOWN, EXIT_INTERRUPTED, EXIT_USAGE, EXIT_INTERNAL = 0, 1, 2, 130, 254, 255
+
+
+class SplitbrainError(Exception):
+    """An error that is not a bug in Splitbrain, with a message for the user.
+
+    seen     what went wrong, with the observed values
+    left     the state that things were left in ("" if that does not matter)
+    way_out  a hint: a command or action that fixes it
+    """
+
+    exit_code = EXIT_USAGE
+
+    def __init__(self, seen: str, left: str = "", way_out: str = "") -> None:
+        super().__init__(seen)
+        self.seen, self.left, self.way_out = seen, left, way_out
+
+    def __str__(self) -> str:
+        parts = [part.rstrip(". ") for part in (self.seen, self.left) if part]
+        text = ". ".join([*parts[:1], *(part[:1].upper() + part[1:] for part in parts[1:])]) + "."
+        return mask_distinctive(f"{text}\nWay out: {self.way_out.rstrip('.')}." if self.way_out else text)
+
+
+class UsageError(SplitbrainError):
+    """A wrong option, name or file: exit 254."""
+
+
+class SetupError(SplitbrainError):
+    """The environment does not work (no Docker, a node never ready, an image that fails to build): exit 254."""
+
+
+class LostError(SplitbrainError):
+    """Docker, the helper container or the cluster was lost permanently during a run: exit 2."""
+
+    exit_code = EXIT_UNKNOWN
+
+
+class HistoryError(SplitbrainError):
+    """An invalid history. The message names the file and the line."""
+
+
+class Definite(Exception):
+    """Raised by a client: the operation certainly had no effect. Completes `fail`."""
+
+
+class Compacted(Definite):
+    """Raised by a client's watch: the requested changes were compacted away. Those after the revision `after` still exist."""
+
+    def __init__(self, after: int) -> None:
+        super().__init__("the changes that were asked for are compacted")
+        self.after = after
+
+
+class Indefinite(Exception):
+    """Raised by a client: it is unknown whether the operation had an effect. Completes `info`."""
+
+
+class TooManyOrders(ValueError):
+    """Raised by a witness verifier that has too many orderings to try, so it neither confirms nor rejects the witness."""
+
+
+class Unsupported(Exception):
+    """The cluster does not support this fault; the message says why and how to fix it. The fault is recorded as skipped."""
+
+
+def summarize_error(error: BaseException) -> str:
+    """Return the exception's type and the first line of its message, shortened and with secrets masked."""
+    text = mask(str(error)).strip().splitlines()
+    return f"{type(error).__name__}: {text[0][:160]}" if text else type(error).__name__

@@ -1,0 +1,163 @@
+"""Masks secrets in whatever is stored or printed.
+
+Client libraries quote their URL in errors, servers log their settings, and run folders are shared as CI artifacts. Code that reads a secret
+must call `register_secrets`; forked processes inherit the registered ones. A password inside a URL is also recognized by its position.
+
+A secret that could be an ordinary word or number is masked only as a whole word within a longer text, because the names of operations,
+phases and nodes must stay as they are. All other secrets are called *distinctive*, and are masked everywhere.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable
+from typing import Any
+from urllib.parse import unquote
+
+MASK = "***"
+MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may contain asterisks
+MIN_SECRET_LINE_LENGTH = 16  # lines of a multi-line secret, such as a private key, are masked separately from this length on
+
+_KEYWORD = r"(?i:password|passwd|pwd|secret|token|api_?key)=(?!env:)"
+_IN_TEXT = re.compile(
+    r"""(://[^\s/:@"<>]{0,256}:)[^\s/"<>]{1,512}(?=@)|([?&](?:amp;)?\w{0,20}""" + _KEYWORD + r""")[^\s&"'<>\\]{1,512}""",
+)
+_IN_OPTION = (  # an option's value has no surrounding text, so its password may contain anything
+    re.compile(r"(://[^\s/:@]{0,256}:)(?!\d+/)((?:(?!://).){1,512})(?=@)"),
+    re.compile(r"(^[\w.-]+:)(.+)(?=@(?:tcp|unix)\()"),
+    re.compile(r"([?&]\w{0,20}" + _KEYWORD + r")([^\s&;]+)"),
+    re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),
+    re.compile(r"(; ?(?i:pwd)=(?!env:))([^\s;]+)"),  # ODBC
+    re.compile(r"(nats://)([^\s/:@]{1,512})(?=@)"),  # a token; in other schemes, a user name
+)
+_ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")
+_NAME = re.compile(r"[^\s=@]*")  # a key, an address or another name, as opposed to a sentence
+
+
+class _SecretRegistry:
+    """The secrets of this process, as patterns."""
+
+    def __init__(self) -> None:
+        self.secrets: set[str] = set()
+        self.all: re.Pattern[str] | None = None
+        self.distinctive: re.Pattern[str] | None = None
+        self.hints: tuple[bytes, ...] = (b"://",)  # one of them is in every line of JSON that has a secret
+        self.numbers: dict[str, int] = {}
+
+
+_registry = _SecretRegistry()
+
+
+def register_secrets(secrets: Iterable[str]) -> None:
+    """Mask these values from now on, and the passwords inside them."""
+    found = {each for secret in secrets for each in _list_variants(secret) if each.strip() and each != MASK}
+    if found <= _registry.secrets:
+        return
+    _registry.secrets |= found
+    ordered = sorted(_registry.secrets, key=lambda secret: (-len(secret), secret))  # one may contain another
+    distinctive = [_build_pattern(secret) for secret in ordered if not _ORDINARY.fullmatch(secret)]
+    ordinary = [rf"(?<![\w-]){_build_pattern(secret)}(?![\w-])" for secret in ordered if _ORDINARY.fullmatch(secret)]
+    _registry.distinctive = re.compile("|".join(distinctive)) if distinctive else None
+    _registry.all = re.compile("|".join([*distinctive, *ordinary]))
+    _registry.hints = (b"://", *{max(re.findall("[A-Za-z0-9]*", secret), key=len).encode() for secret in ordered})
+
+
+def clear_secrets() -> None:
+    """Drop all registered secrets."""
+    global _registry
+    _registry = _SecretRegistry()
+
+
+def _list_variants(secret: str) -> list[str]:
+    """Return the forms in which programs may quote a secret: its parts, URL-decoded, and escaped as in JSON or Python."""
+    lines = [line for line in secret.splitlines() if len(line) >= MIN_SECRET_LINE_LENGTH]
+    parts = [secret, secret.strip(), *lines, *find_passwords(secret)]
+    return [form for part in parts for form in (part, unquote(part), json.dumps(part)[1:-1], repr(part)[1:-1])]
+
+
+def _build_pattern(secret: str) -> str:
+    """Return a regex that matches the secret, with any of its special characters percent-encoded or not."""
+
+    def alternatives(letter: str) -> str:
+        encoded = "".join(f"%{byte:02x}" for byte in letter.encode(errors="replace"))
+        plus = r"|\+" if letter == " " else ""
+        return f"(?:{re.escape(letter)}|(?i:{encoded}){plus})"
+
+    return "".join(letter if letter.isascii() and letter.isalnum() else alternatives(letter) for letter in secret)
+
+
+def find_passwords(option: str) -> list[str]:
+    """Return the passwords inside a URL or connection string."""
+    return [found[2].strip("'") for pattern in _IN_OPTION for found in pattern.finditer(option)]
+
+
+def mask_option(value: Any) -> Any:
+    """Mask the passwords inside an option's value."""
+    return _map_strings(value, _mask_option)
+
+
+def _mask_option(text: str) -> str:
+    for pattern in _IN_OPTION:
+        text = pattern.sub(rf"\g<1>{MASK}", text)
+    return text
+
+
+def mask_urls(text: str, marker: str = MASK) -> str:
+    """Mask the passwords inside URLs. JSON, TOML and HTML stay well-formed."""
+    return _IN_TEXT.sub(lambda found: (found[1] or found[2]) + marker, text) if "://" in text else text
+
+
+def mask(text: str, marker: str = MASK) -> str:
+    """Mask the secrets in an error message or a log line."""
+    pattern = _select_pattern(text)
+    return mask_urls(pattern.sub(marker, text) if pattern else text, marker)
+
+
+def mask_distinctive(text: str) -> str:
+    """Mask the secrets in Splitbrain's own text, except ordinary words, which may be part of a command or a path."""
+    return mask_urls(_registry.distinctive.sub(MASK, text) if _registry.distinctive else text)
+
+
+def mask_bytes(data: bytes) -> bytes:
+    """Mask the secrets in lines of a log, keeping bytes that are not UTF-8."""
+    if not may_hold_secret(data):
+        return data
+    text = data.decode(errors="surrogateescape")
+    return mask_urls(_registry.all.sub(MASK, text) if _registry.all else text).encode(errors="surrogateescape")
+
+
+def may_hold_secret(data: bytes) -> bool:
+    """Return False if there is certainly nothing to mask. This is a cheap test."""
+    for hint in _registry.hints:  # noqa: SIM110 (runs for every operation, and a generator takes twice as long)
+        if hint in data:
+            return True
+    return False
+
+
+def mask_data(value: Any) -> Any:
+    """Mask the secrets in all strings of JSON data."""
+    return _map_strings(value, mask)
+
+
+def mask_value(value: Any) -> Any:
+    """Mask registered secrets in a value that checkers compare. Masks are numbered, so different values stay different."""
+
+    def numbered_mask(found: re.Match[str]) -> str:
+        return f"{MASK}{_registry.numbers.setdefault(found[0], len(_registry.numbers) + 1)}{MASK}"
+
+    return _map_strings(value, lambda text: pattern.sub(numbered_mask, text) if (pattern := _select_pattern(text)) else text)
+
+
+def _select_pattern(text: str) -> re.Pattern[str] | None:
+    return _registry.distinctive if _NAME.fullmatch(text) else _registry.all
+
+
+def _map_strings(value: Any, change: Callable[[str], str]) -> Any:
+    if isinstance(value, str):
+        return change(value)
+    if isinstance(value, dict):
+        return {_map_strings(key, change) if isinstance(key, str) else key: _map_strings(each, change) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [_map_strings(each, change) for each in value]
+    return value

@@ -1,0 +1,48 @@
+"""Decides which nodes clients talk to, if an attached project has other services too: a web server, a Sentinel, an exporter.
+
+Faults affect the whole project, but only its databases are tested. The other nodes are partitioned along with the databases, but are never
+selected at random, and get no readiness checks, final reads or queries. The target's `serves` decides, together with the cluster's check
+for the client port (its attribute `apart`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.target import Node, Target
+
+
+def get_non_target_nodes(cluster: Cluster) -> Mapping[str, str]:
+    """Return the nodes that do not run the target, each with the reason."""
+    found: Mapping[str, str] = getattr(cluster, "apart", {})
+    return found
+
+
+def list_serving_nodes(target: Target, cluster: Cluster) -> list[str]:
+    """Return the nodes that clients talk to."""
+    return [node.name for node in cluster.nodes if target.serves(node) and node.name not in get_non_target_nodes(cluster)]
+
+
+def list_data_nodes(cluster: Cluster) -> list[str]:
+    """Return the nodes that may hold data: in an attached system, not its Sentinels, arbiters and proxies."""
+    return [node.name for node in cluster.nodes if node.name not in get_non_target_nodes(cluster) and (node.instance is None or node.instance.serves)]
+
+
+def make_target_site(cluster: Cluster) -> Any:
+    """Return the cluster as a site that has only the target's nodes."""
+    return _TargetSite(cluster) if get_non_target_nodes(cluster) else cluster
+
+
+class _TargetSite:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._cluster, name)
+
+    @property
+    def nodes(self) -> Sequence[Node]:
+        """The nodes that run the target."""
+        return [node for node in self._cluster.nodes if node.name not in get_non_target_nodes(self._cluster)]

@@ -1,0 +1,307 @@
+"""The cluster protocol: a cluster starts nodes, connects to them, injects faults through its fault backend, and cleans up.
+
+Local namespaces, Docker and ssh hosts all have this interface, so targets, faults and runs do not depend on where nodes run. A cluster
+builds and starts nodes from the target's `Recipe` and `Service`, and uses the fault agent for faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, ClassVar, NamedTuple, Protocol
+
+import msgspec
+
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.target import Node, Target
+
+Emit = Callable[[str, Mapping[str, Any]], None]  # (kind of event, its fields): appends it to events.jsonl with the time
+Say = Callable[[str], None]  # prints a line for the user
+EMPTY_ENV: Mapping[str, str] = MappingProxyType({})
+
+
+class Attach(msgspec.Struct, frozen=True):
+    """Selects existing containers to attach to: by compose project (and services), by labels (all must match), or by name."""
+
+    compose: str = ""
+    services: tuple[str, ...] = ()
+    label: str | tuple[str, ...] = ""
+    containers: tuple[str, ...] = ()
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        """The labels, each key or key=value."""
+        return (self.label,) if isinstance(self.label, str) else self.label
+
+    def __bool__(self) -> bool:
+        return bool(self.compose or self.label or self.containers)
+
+
+class ExcludedContainer(NamedTuple):
+    """A container of an attached project that is not a node, so faults do not affect it.
+
+    `name` is its owner's name for it, `why` the reason for the exclusion, and `also` its other names.
+    """
+
+    name: str
+    why: str
+    also: tuple[str, ...] = ()
+
+
+class Ssh(msgspec.Struct, frozen=True):
+    """The connection settings of an ssh cluster, from the options `--ssh-…`. `password` is `env:NAME`, never the password itself."""
+
+    hosts: tuple[str, ...] = ()
+    user: str = ""
+    key: str = ""
+    jump: str = ""
+    password: str = ""
+    accept_new: bool = False
+
+    def __bool__(self) -> bool:
+        return bool(self.hosts)
+
+
+class ClusterSpec(NamedTuple):
+    """Everything needed to create a cluster."""
+
+    target: Target
+    options: Mapping[str, Any]
+    nodes: Sequence[Node]  # empty when attaching: the cluster finds them
+    run_id: str  # short, [a-z0-9]; part of every name and label that the cluster creates
+    logs: Path  # logs/<node>/service.log here, each line with the controller's arrival time
+    work: Path  # temporary folder of this run on the controller
+    emit: Emit
+    say: Say
+    attach: Attach = Attach()
+    offline: bool = False
+    owner_pid: int = 0  # the harness's pid, put in labels: `heal` skips runs whose owner is alive
+    ssh: Ssh = Ssh()
+    keep_data: bool = False  # keep the clients' data in an attached system
+    needs: frozenset[str] = frozenset()  # effects that the plan's faults need, such as a separate disk for each node
+
+
+class Status(NamedTuple):
+    """The state of a node's service."""
+
+    running: bool
+    pids: Sequence[int] = ()  # in the fault agent's pid namespace
+    exit_code: int | None = None
+    detail: str = ""
+    notes: Mapping[str, Any] = {}  # additional evidence that the service was started
+
+
+class Completed(NamedTuple):
+    """The exit code and output of a finished command."""
+
+    code: int
+    stdout: str
+    stderr: str
+
+
+class Diagnosis(NamedTuple):
+    """One line of `splitbrain doctor`: `what` was checked, whether it is `good`, an explanation (`says`) and a fix (`mend`)."""
+
+    what: str
+    good: bool
+    says: str
+    mend: str = ""
+
+
+class Cluster(Protocol):
+    """The cluster of one run. It also serves as the target's `Site`, which documents `address` and the methods after it.
+
+    `up` creates networks and folders and starts the fault agent; `start` starts services. A service that exits by itself is reported as the
+    event "unexpected-exit" with the fields node, code and says.
+    """
+
+    name: ClassVar[str]
+    keeps: ClassVar[bool]  # whether it can stay up after a run; if the class has `holds = True`, only until the command exits
+    nodes: Sequence[Node]
+    options: Mapping[str, Any]
+    run_id: str
+    plane: FaultPlane
+
+    def __init__(self, spec: ClusterSpec) -> None: ...
+
+    @classmethod
+    def enclose(cls, main: Callable[[], int]) -> int:
+        """Run `main` in this cluster's environment (for the local cluster: its namespaces) and return its exit code.
+
+        This must be called before any event loop or thread is started.
+        """
+        ...
+
+    @classmethod
+    def diagnose(cls) -> Sequence[Diagnosis]: ...
+
+    @classmethod
+    def prepare(cls, target: Target, offline: bool, say: Say, attach: bool = False) -> None:
+        """Fetch and build whatever is missing; do nothing for attached nodes. Raise SetupError with a command that fixes it."""
+        ...
+
+    @classmethod
+    def heal_leftovers(cls, everyone: bool, say: Say) -> tuple[int, int]:
+        """Remove the leftovers of dead runs (with `everyone`: of all runs). Return the counts (removed, failed).
+
+        A cluster may also have `heal_run(run_id, say)`, which does this for one run. It is called if that run's process crashes.
+        """
+        ...
+
+    async def up(self) -> None: ...
+
+    async def start(self, nodes: Sequence[str]) -> None: ...
+
+    async def kill(self, nodes: Sequence[str]) -> None:
+        """SIGKILL every process of the nodes' services at once and wait until none is left. Their exits are expected."""
+        ...
+
+    async def status(self, node: str) -> Status: ...
+
+    def runs(self, node: str) -> Target:
+        """Return the target instance that this node runs."""
+        ...
+
+    async def become(self, node: str, target: Target, wiped: bool = False) -> None:
+        """Make a stopped node run `target` from its next start on. It keeps its data unless `wiped`."""
+        ...
+
+    async def exec(self, node: str, argv: Sequence[str], timeout_s: float = 30.0, env: Mapping[str, str] = EMPTY_ENV) -> Completed:
+        """Run a command on the node.
+
+        The command and its children are killed at the time limit (exit code 124), when the task is cancelled, and when the harness exits.
+        """
+        ...
+
+    async def put(self, node: str, path: str, content: bytes) -> None: ...
+
+    async def get(self, node: str, path: str) -> bytes: ...
+
+    def address(self, node: Node) -> str: ...
+
+    def listen(self, node: Node) -> str: ...
+
+    def endpoint(self, node: Node, port: int) -> tuple[str, int]: ...
+
+    def data(self, node: Node) -> str: ...
+
+    def conf(self, node: Node) -> str: ...
+
+    def program(self, name: str) -> str: ...
+
+    def file(self, name: str) -> str: ...
+
+    def describe(self) -> Mapping[str, Any]:
+        """Return what was created and how to reach it, for events and the report.
+
+        The form is {"cluster", "mode", "endpoints": {node: how}, "networks": [...]}.
+        """
+        ...
+
+    async def down(self, keep: bool = False) -> None:
+        """Remove everything that `up` created; attached containers stay. With `keep`, leave the cluster up, healed. Idempotent."""
+        ...
+
+
+class NodeLocation(NamedTuple):
+    """A node's processes, addresses and files as the fault agent sees them. It is looked up anew for each injection.
+
+    pids       the node's processes; empty when its service is down
+    netns      the path of its network namespace ("" in relay mode)
+    addresses  (network id, address) of every interface, v4 and v6; a network id names the bridge that both ends share
+    bridges    network id -> name of the bridge's interface in the agent's network namespace
+    root       the node's root folder as the agent sees it ("/proc/PID/root" for a container; "" if they share it)
+    data       the node's data folder as the node sees it; "" if unknown
+    disk       the mount point of the node's separate file system as the node sees it; "" if it has none
+    device     the block device of that file system, such as /dev/loop3
+    mounts     True if the cluster mounts that file system at each start of the node (Docker)
+    not_its    why its links are shared and must not be broken (it uses its host's network); "" if they are its own
+    mates      nodes that share its network and addresses, so that faults on its links affect them too
+    besides    other containers that share its network, by their owner's names
+    """
+
+    pids: Sequence[int]
+    netns: str
+    addresses: Sequence[tuple[str, str]]
+    bridges: Mapping[str, str] = {}
+    root: str = ""
+    data: str = ""
+    disk: str = ""
+    device: str = ""
+    mounts: bool = False
+    not_its: str = ""
+    mates: Sequence[str] = ()
+    besides: Sequence[str] = ()
+
+
+class LinkController(Protocol):
+    """A cluster's own way to block and degrade links, for when the fault agent cannot (relay mode).
+
+    Optional attributes: `lossy` is True if it can drop messages ("loss" in `worsen`). `silent` is True if it carries all traffic between
+    nodes and they have sent none, so that every partition is complete.
+    """
+
+    mechanism: str
+
+    # Replaces the whole set of blocked links.
+    async def set_cut(self, pairs: Sequence[tuple[str, str]]) -> None: ...
+
+    async def dropped(self) -> Mapping[tuple[str, str], int]:
+        """Return, for each ordered pair, the bytes or connections held back since its link was blocked."""
+        ...
+
+    async def probe(self, src: str, dst: str) -> bool:
+        """Return whether a probe from src reaches dst."""
+        ...
+
+    async def measure(self, src: str, dst: str, size: int, limit_s: float) -> float | None:
+        """Return the seconds that a probe of this size takes from src to dst, or None if it does not arrive within limit_s."""
+        ...
+
+    async def worsen(self, pairs: Mapping[tuple[str, str], Mapping[str, float]]) -> None:
+        """Replace the set of degraded links. Each pair has the settings delay_ms, jitter_ms and rate_kbit."""
+        ...
+
+    async def worsened(self) -> Mapping[tuple[str, str], int]:
+        """Return, for each ordered pair, the bytes that were delayed or throttled so far."""
+        ...
+
+    async def reset(self, pairs: Sequence[tuple[str, str]]) -> int:
+        """Reset all open connections between these nodes and return how many there were."""
+        ...
+
+
+class AgentHost(Protocol):
+    """What the agent-based fault backend needs from a cluster.
+
+    Optional members:
+
+    offers()            the mechanisms that the cluster implements itself ("version", "membership")
+    volumes             the result of creating the nodes' file systems: "works", "why", "mend"; None if none was needed
+    lacks               effect -> why its nodes do not support it
+    whose(nodes)        if the nodes may belong to someone else: node -> its folders (ownership.py)
+    note_damage(files)  likewise: records the files that a fault damaged
+    container(node)     if other runs may use the same nodes: the name that all runs use for this one; it then also has `shared`
+    record              otherwise: the folder in which original values are recorded (shared_record.py)
+    """
+
+    run_id: str
+    nodes: Sequence[Node]
+    links: LinkController | None
+
+    def agent_argv(self) -> Sequence[str]:
+        """Return the command that connects the controller to the agent through stdin and stdout (JSON lines)."""
+        ...
+
+    async def place(self, node: str) -> NodeLocation: ...
+
+    async def kill(self, nodes: Sequence[str]) -> None: ...
+
+    async def stop(self, nodes: Sequence[str], limit_s: float) -> Sequence[str]:
+        """Send SIGTERM to the services, and return those that had to be killed after limit_s. These exits are expected."""
+        ...
+
+    async def start(self, nodes: Sequence[str]) -> None: ...
+
+    async def status(self, node: str) -> Status: ...

@@ -1,0 +1,137 @@
+"""Facts about a container as seen from outside, and about the system that a target detects in it.
+
+Users name a project, not a system, so each target detects its own programs. Detection goes by running processes, because an image can have
+any name. These types are plain data, so that detection can be tested with recorded containers.
+"""
+
+from __future__ import annotations
+
+import os.path
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+SHELL_SCRIPT_FLAG = re.compile(r"-[a-z]*c")  # the option before a shell's script: -c, -ec, -lc
+SHELL_VARIABLE = re.compile(r"\$\$?(?:\{(\w+)(?::?[-=?]([^}]*))?\}|(\w+))")
+
+
+class Container(msgspec.Struct, frozen=True, kw_only=True):
+    """A container, inspected without changing it.
+
+    name       the name by which its owner knows it; `service` is its service in a compose project
+    command    entry point and arguments, as one list
+    processes  the argv of each process in it, or the title of a process that sets its own
+    ports      TCP ports that its processes listen on
+    networks   network name -> its address there
+    volumes    the paths at which volumes and host folders are mounted
+    state      running, exited, ...; `health` is the result of its health check, "" without one
+    no_restart why it would not come back after a kill; "" if its settings give no such reason
+    on_restart one sentence for each thing that a restart changes for its owner
+    """
+
+    name: str
+    service: str = ""
+    image: str = ""
+    command: tuple[str, ...] = ()
+    processes: tuple[tuple[str, ...], ...] = ()
+    ports: tuple[int, ...] = ()
+    env: Mapping[str, str] = {}
+    networks: Mapping[str, str] = {}
+    volumes: tuple[str, ...] = ()
+    state: str = "running"
+    health: str = ""
+    no_restart: str = ""
+    on_restart: tuple[str, ...] = ()
+
+    def process(self, *programs: str) -> tuple[str, ...] | None:
+        """Return the argv of the first process that runs one of these programs, or None."""
+        return next((argv for argv in self.processes if argv and os.path.basename(argv[0]) in programs), None)
+
+    def words(self) -> list[str]:
+        """Return the words of its command. A script passed to `sh -c` is split too, with environment variables expanded."""
+        found: list[str] = []
+        for before, word in zip(["", *self.command], self.command, strict=False):
+            found += self.split(word) if SHELL_SCRIPT_FLAG.fullmatch(before) else [word]
+        return found
+
+    def filled(self, text: str) -> str:
+        """Expand $NAME and ${NAME:-default} in a text, using the container's environment."""
+        return SHELL_VARIABLE.sub(lambda each: self.env.get(each[1] or each[3]) or each[2] or "", text)
+
+    def split(self, text: str) -> list[str]:
+        """Split a shell command into words, with environment variables expanded."""
+        try:
+            return [self.filled(word) for word in shlex.split(text, comments=True)]
+        except ValueError:  # an unclosed quote
+            return [self.filled(word) for word in text.split()]
+
+
+class Instance(msgspec.Struct, frozen=True):
+    """The part of a target's system that runs in one container.
+
+    system     the product's usual name: Redis, Valkey
+    role       primary, replica, sentinel, arbiter, proxy, ...; "" if only the system itself knows (see Survey)
+    serves     clients connect to it; instances that do not serve are still nodes, and faults can hit them
+    version    "" if it is not visible from outside
+    ports      port name (`Target.ports`) -> the port in this container, if it differs
+    options    the target's options found in the container, such as user and password; removed before it is stored in a Node
+    addresses  the container's addresses on all networks, since a system may refer to a node by any of them; filled in by the caller
+    helpers    targets that this system uses internally and that are not tested on their own: Patroni keeps its state in etcd
+    """
+
+    system: str
+    role: str = ""
+    serves: bool = True
+    version: str = ""
+    ports: Mapping[str, int] = {}
+    options: Mapping[str, Any] = {}
+    addresses: tuple[str, ...] = ()
+    helpers: tuple[str, ...] = ()
+
+    def __hash__(self) -> int:
+        """Hash without the mappings, so that a node with an instance can be a dictionary key."""
+        return hash((self.system, self.role, self.serves, self.addresses))
+
+
+class Survey(NamedTuple):
+    """The result of a preflight check: what a running system reports before a run, through queries that change nothing.
+
+    roles       node -> its current role: primary, replica, ...
+    versions    node -> the version that it runs
+    failover_s  the failover time T derived from the system's settings; None: use the target's default
+    holds       a description of the existing data, such as "1204 keys"; "" if there is none
+    losing      kind of fault -> the data that it might destroy; such faults must be requested by name
+    trouble     why the system is already broken before any fault; "" if it works
+    workload    the workload that suits its configuration; "" for the target's first
+    faults      suitable and harmless kinds of faults, used if no schedule is given
+    schedule    the most effective schedule of such faults; "" if there is none
+    warnings    one sentence for each limit that a run may reach (memory, quotas)
+    unsafe      why a run's own writes would destroy existing data; if set, no run begins
+    way_out     the hint for `unsafe` or `trouble`; "" for the general one
+    """
+
+    roles: Mapping[str, str] = {}
+    versions: Mapping[str, str] = {}
+    failover_s: float | None = None
+    holds: str = ""
+    losing: Mapping[str, str] = {}
+    trouble: str = ""
+    workload: str = ""
+    faults: tuple[str, ...] = ()
+    schedule: str = ""
+    warnings: tuple[str, ...] = ()
+    unsafe: str = ""
+    way_out: str = ""
+
+
+def find_option_value(words: Sequence[str], *names: str) -> str:
+    """Return the value of the last `--name value`, `--name=value` or `-n value` among a command's words, or ""."""
+    found = ""
+    for word, following in zip(words, [*words[1:], ""]):
+        name, equals, value = word.partition("=")
+        if name in names:
+            found = value if equals else following
+    return found

@@ -1,0 +1,135 @@
+"""The fault protocol: how a kind of fault is sampled, injected and healed.
+
+Schedules, coverage and reports handle all faults through this interface. An outcome reports only what the fault backend (`FaultPlane`) has
+verified.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from random import Random
+from typing import Any, ClassVar, NamedTuple, Protocol
+
+import msgspec
+
+from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.readiness import await_node
+from splitbrain.harness.core.node_roles import get_non_target_nodes
+from splitbrain.harness.core.protocols.target import Access, Target
+
+
+class Outcome(msgspec.Struct):
+    """The result of injecting or healing a fault.
+
+    result    "injected" (verified to be in effect), "skipped" (not attempted), "failed" (attempted, not in effect), "healed", "unknown"
+    why       the reason for skipped, failed or unknown
+    evidence  JSON from the fault backend: mechanism, pairs or nodes, in_place (verified); for a heal: exercised
+    """
+
+    result: str
+    why: str = ""
+    evidence: dict[str, Any] = {}
+
+    @property
+    def op_type(self) -> str:
+        """The type of the nemesis operation: ok if injected or healed, fail if skipped or failed, info if unknown."""
+        return {"injected": "ok", "healed": "ok", "unknown": "info"}.get(self.result, "fail")
+
+
+class Running(NamedTuple):
+    """The running system under test, for faults that need it: rolling restart, upgrade, membership."""
+
+    target: Target
+    cluster: Cluster
+    access: Callable[[str], Access]
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all nodes."""
+        return [node.name for node in self.cluster.nodes]
+
+    @property
+    def roles(self) -> dict[str, str]:
+        """The role of each node."""
+        return {node.name: node.role for node in self.cluster.nodes}
+
+    async def serves(self, node: str, limit_s: float) -> str:
+        """Wait until the node serves requests. Return "", or its last response if the time limit passes."""
+        return await await_node(self.target, self.cluster, self.access(node), limit_s)
+
+
+class View(NamedTuple):
+    """What a fault knows about the run when it is injected.
+
+    Several fields concern size selectors, which choose nodes by number ("one", "majority") instead of by name.
+
+    nodes, roles  the names of all nodes, and the role of each
+    primaries     returns the current primaries
+    rng           seeded from the plan
+    failover_s    T, the time that the target needs for a failover
+    struck        name of a schedule line -> the nodes that it affected last
+    running       the system under test, if there is a target
+    together      groups of nodes that share a network or process namespace; size selectors count each group as one node
+    linkless      nodes whose links cannot be broken; for link faults, size selectors count them only if there are no others
+    apart         nodes that size selectors skip, so they can only be selected by name
+    cluster       the cluster that the nodes run on
+    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors count these after all
+    """
+
+    nodes: Sequence[str]
+    roles: Mapping[str, str]
+    primaries: Callable[[], Awaitable[Sequence[str]]]
+    rng: Random
+    failover_s: float
+    struck: Mapping[str, Sequence[str]] = {}
+    running: Running | None = None
+    together: Sequence[Sequence[str]] = ()
+    linkless: frozenset[str] = frozenset()
+    apart: frozenset[str] = frozenset()
+    cluster: Cluster | None = None
+    backends: Callable[[], Collection[str]] = frozenset
+
+    @property
+    def spared(self) -> frozenset[str]:
+        """The nodes that can only be selected by name."""
+        return self.apart.difference(self.backends())
+
+    def of(self, cluster: Cluster) -> View:
+        """Return a copy of the view with this cluster and its information about shared namespaces."""
+        near: Sequence[Sequence[str]] = getattr(cluster, "together", ())
+        linkless = frozenset(getattr(cluster, "linkless", ()))
+        return self._replace(together=near, linkless=linkless, apart=frozenset(get_non_target_nodes(cluster)), cluster=cluster)
+
+
+class Fault(Protocol):
+    """A kind of fault.
+
+    name    the registered name
+    title   one line for `splitbrain list`
+    effect  the mechanism that it needs from the fault backend: links, process, pause, clock, ...
+
+    `token` is the fault id: it identifies one injection, so that overlapping faults are healed independently.
+
+    Optional members:
+
+    in_turn(params)  for a fault that restarts nodes within its own operation: whether they go down one after the other
+    provokes         a tuple of the conditions (conditions.py) that the fault is meant to bring about
+    """
+
+    name: ClassVar[str]
+    effect: ClassVar[str]
+    title: ClassVar[str]
+    params: ClassVar[Mapping[str, Any]]  # parameter -> default
+
+    def draw(self, rng: Random, nodes: Sequence[str], failover_s: float) -> tuple[Any, dict[str, Any]]:
+        """Return a random (node selector, params), for schedules generated from `--nemesis`."""
+        ...
+
+    async def inject(self, plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View) -> Outcome:
+        """Inject the fault on `targets`, the names of the selected nodes."""
+        ...
+
+    async def heal(self, plane: FaultPlane, token: str) -> Outcome:
+        """Undo the injection with this fault id. A second call does nothing."""
+        ...

@@ -1,0 +1,160 @@
+"""The fault backend (`FaultPlane`): the protocol between faults and clusters.
+
+A fault decides what to break; how to break it depends on the cluster. Every cluster implements this protocol or says why it cannot. A fault
+agent near the nodes holds a lease for each effect, and undoes everything if the harness's heartbeats stop.
+
+Each effect belongs to a fault id, the argument `token`. It can be any text; the schedule uses the index of the nemesis op's invocation.
+Effects of several ids may overlap on one link or process, and last until the last of them is undone.
+
+Methods return evidence as JSON: what was done, by which "mechanism", and whether a probe verified that it is in effect ("in_place"). The
+evidence of `undo` says whether the fault touched the system's own activity ("exercised").
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, Protocol
+
+import msgspec
+
+Evidence = dict[str, Any]
+Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
+LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # by their part before a colon; they do not need a running node
+
+
+class Mechanism(msgspec.Struct):
+    """How a cluster produces an effect: the mechanism's `name` or, unless it `works`, `why` not and a fix (`mend`)."""
+
+    effect: str  # links | process | pause | clock | shape:delay | reset | dns | limit:cpu | disk:power | ...: what Fault.effect names
+    name: str = ""
+    works: bool = True
+    why: str = ""
+    mend: str = ""
+
+
+class ClockChange(msgspec.Struct):
+    """A change of a node's wall clock.
+
+    offset_ns                    the clock jumps by this much
+    rate                         it then runs at this multiple of real time
+    strobe_ns, strobe_period_ns  the amplitude and period of a square wave that is added to it
+    """
+
+    offset_ns: int = 0
+    rate: float = 1.0
+    strobe_ns: int = 0
+    strobe_period_ns: int = 0
+    real: bool = False  # change the machine's clock instead of the processes' (effect "clock:real", only on ssh hosts)
+
+
+class FaultPlane(Protocol):
+    """The operations that faults are made of. Each raises Unsupported, with the reason and a fix, if this cluster lacks it."""
+
+    async def mechanisms(self) -> Mapping[str, Mechanism]:
+        """Return the mechanism of each effect, as probed when the cluster started."""
+        ...
+
+    async def cut(self, token: str, pairs: Sequence[Pair]) -> Evidence:
+        """Partition the network: atomically drop all packets along these ordered pairs, on every address of both nodes.
+
+        Evidence: {"mechanism", "in_place": bool, "pairs": [{"src", "dst", "in_place"}], "why"?, "took_ms"}.
+        """
+        ...
+
+    async def pause(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """Suspend every process of the nodes, and wait until none runs.
+
+        Evidence: {"mechanism", "in_place", "nodes": {n: {"pids": [...], "in_place"}}}.
+        """
+        ...
+
+    async def kill(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """SIGKILL every process of the nodes at once; they stay down until `start`. Evidence as for pause."""
+        ...
+
+    async def stop(self, token: str, nodes: Sequence[str], limit_s: float) -> Evidence:
+        """Send SIGTERM to the nodes' services at once; they stay down until `start`.
+
+        A service that does not exit within limit_s is killed, and counts as not "in_place". Evidence as for pause, each node with "was_up"
+        and "graceful".
+        """
+        ...
+
+    def owe(self, token: str, undo: Callable[[], Awaitable[Evidence]], leaving: Sequence[str] = ()) -> None:
+        """Register how to undo a fault that only the target can undo. `undo` and `heal` then call this function.
+
+        If it fails (not "in_place"), `heal` calls it again. `leaving` names the nodes that may exit in the meantime.
+        """
+        ...
+
+    async def start(self, nodes: Sequence[str]) -> Evidence:
+        """Start services that are down. Evidence: {"nodes": {n: {"pids", "started": bool}}}."""
+        ...
+
+    async def skew(self, token: str, clocks: Mapping[str, ClockChange]) -> Evidence:
+        """Change the nodes' wall clocks. The change is applied again if a node restarts before the undo.
+
+        Evidence: {"mechanism", "in_place", "nodes": {n: {"pids", "offset_ns" (read back), "in_place"}}}.
+        """
+        ...
+
+    async def shape(self, token: str, pairs: Sequence[Pair], **quality: Any) -> Evidence:
+        """Degrade the links of these ordered pairs, on top of what other faults do to them.
+
+        `quality` may have delay_ms, jitter_ms, correlation, rate_kbit, and the probabilities loss, duplicate, corrupt and reorder (of not
+        being delayed). Each needs its effect ("shape:delay", "shape:loss", ...). Evidence as for cut, each pair with the "measured"
+        quality. The evidence of the undo counts each pair's "packets" that were seen, delayed, lost, ...
+        """
+        ...
+
+    async def flap(self, token: str, pairs: Sequence[Pair], down_s: float, up_s: float) -> Evidence:
+        """Repeatedly block these links for down_s and restore them for up_s. Evidence as for cut; the undo counts "flaps"."""
+        ...
+
+    async def reset(self, token: str, pairs: Sequence[Pair]) -> Evidence:
+        """Reset every open TCP connection between these nodes once, at both ends; there is nothing to undo.
+
+        Evidence: {"mechanism", "in_place", "exercised", "connections", "pairs": [{"src", "dst", "before", "after", "in_place"}]}.
+        """
+        ...
+
+    async def dns(self, token: str, nodes: Sequence[str]) -> Evidence:
+        """Drop all replies of name servers to these nodes. Evidence as for pause; the undo counts "answers_dropped"."""
+        ...
+
+    async def limit(self, token: str, nodes: Sequence[str], **limits: Any) -> Evidence:
+        """Limit one resource of the nodes' processes, given as NAME=amount (effect "limit:NAME"). Evidence as for pause."""
+        ...
+
+    async def disk(self, token: str, nodes: Sequence[str], **what: Any) -> Evidence:
+        """Break the nodes' disks in one way, given as NAME=setting (effect "disk:NAME"). Evidence as for pause."""
+        ...
+
+    async def settle_disks(self) -> None:
+        """Sync the nodes' disks, so that a later power cut loses only newer writes."""
+        ...
+
+    async def undo(self, token: str) -> Evidence:
+        """Undo the effects of one fault id. A second call does nothing.
+
+        Evidence: {"exercised": bool, "in_place": bool (a probe verified the undo), and the fault's own counters}.
+        """
+        ...
+
+    async def heal(self, closing: bool = False) -> Evidence:
+        """Undo everything, resume and start all nodes, and verify that. Idempotent. With `closing`, no more faults follow.
+
+        Evidence:
+
+        healed   whether it succeeded
+        left     what is still wrong
+        ours     the part of `left` that the harness failed to undo; the rest is the system's own failure to start or rejoin
+        tokens   fault id -> evidence as from its `undo`
+        damaged  node -> files that cannot be restored
+        others   faults of other runs on these nodes
+        """
+        ...
+
+    async def traces(self) -> list[str]:
+        """Describe each effect of this run that is still active; return [] if there is none."""
+        ...

@@ -1,0 +1,381 @@
+"""The target protocol: what the nodes of the system under test run, independent of the cluster.
+
+The target defines *what* runs: command line, files, ports, what to install, when a node is ready, and its clients. The cluster decides
+*where*. They share only three types: the target gives the cluster a `Recipe` (what to install) and a `Service` (what to start), and gets a
+`Site` (addresses and paths). All paths in a `Service` must come from the `Site`, never from the local machine.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any, ClassVar, NamedTuple, Protocol
+
+import msgspec
+
+from splitbrain.harness.core.protocols.capabilities import Client
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
+from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+
+
+class Node(msgspec.Struct, frozen=True):
+    """A node of the cluster.
+
+    name, index  n1, n2, ..., and its position from 0
+    role         its role in the system, from `Target.role`
+    label, also  in an attached cluster: the container's name, and its other names
+    instance     what the target detected in its container (`Target.recognise`); None if detection was not needed
+    """
+
+    name: str
+    index: int
+    role: str = "node"
+    label: str = ""
+    also: tuple[str, ...] = ()
+    instance: Instance | None = None
+
+    def port(self, name: str, usual: int) -> int:
+        """Return the number of the target's port `name` on this node: the detected one, or else `usual`."""
+        return self.instance.ports.get(name, usual) if self.instance is not None else usual
+
+    def own_ports(self, usual: Mapping[str, int]) -> list[int]:
+        """Return all of the target's ports on this node: the detected ones, or else those of `usual` (`Target.ports`)."""
+        known = self.instance.ports if self.instance is not None else {}
+        return sorted(set((known or usual).values()))
+
+
+def node_names(count: int) -> list[str]:
+    """Return the default node names n1, n2, ..."""
+    return [f"n{i + 1}" for i in range(count)]
+
+
+class Wheel(NamedTuple):
+    """A wheel from PyPI that contains programs. `requirement` is pinned; `binaries` maps program name -> path inside the wheel."""
+
+    requirement: str
+    binaries: Mapping[str, str]
+
+
+class Recipe(NamedTuple):
+    """The build spec of a node: what must be installed, in a container image or in the local cluster's cache.
+
+    Its hash names the cache entry.
+
+    apt       Debian packages (of the base image's suite)
+    wheels    wheels with programs; they are fetched on the controller, never during a build
+    files     name, as given to `Site.file` -> the file on the controller
+    python    True if the service is a Python program (an image gets python3-minimal; the local cluster uses the controller's Python)
+    binaries  programs that must exist afterwards (looked up in the wheels, then the packages, then the local machine's PATH)
+    base      the base image
+    packages  what its Python programs import from PyPI, including all dependencies: "kazoo==2.10.0"
+    """
+
+    apt: tuple[str, ...] = ()
+    wheels: tuple[Wheel, ...] = ()
+    files: Mapping[str, Path] = {}
+    python: bool = False
+    binaries: tuple[str, ...] = ()
+    base: str = "debian:bookworm-slim"
+    packages: tuple[str, ...] = ()
+
+
+class Service(NamedTuple):
+    """The process that one node runs.
+
+    argv, env  its command line and environment
+    files      path below the node's `Site.conf` folder -> content; written before each start
+    user       the user that it runs as; None for the cluster's default
+    """
+
+    argv: Sequence[str]
+    env: Mapping[str, str] = {}
+    files: Mapping[str, str] = {}
+    user: str | None = None
+
+
+class Site(Protocol):
+    """A target's view of the cluster: the nodes, their addresses, and paths as the service sees them.
+
+    The *controller* is the machine on which Splitbrain and its clients run.
+    """
+
+    nodes: Sequence[Node]
+    options: Mapping[str, Any]
+    run_id: str
+
+    def address(self, node: Node) -> str:
+        """Return the address at which other nodes reach this node."""
+        ...
+
+    def listen(self, node: Node) -> str:
+        """Return the address that the node's service must bind. Behind a relay it differs from `address`."""
+        ...
+
+    def endpoint(self, node: Node, port: int) -> tuple[str, int]:
+        """Return the (host, port) at which clients on the controller reach this port of the node."""
+        ...
+
+    def data(self, node: Node) -> str:
+        """Return the node's data folder, which survives kills and restarts, but not the run."""
+        ...
+
+    def conf(self, node: Node) -> str:
+        """Return the folder to which `Service.files` are written."""
+        ...
+
+    def program(self, name: str) -> str:
+        """Return the path of one of the recipe's programs ("python3" with `Recipe.python`)."""
+        ...
+
+    def file(self, name: str) -> str:
+        """Return the path of one of the recipe's files."""
+        ...
+
+
+class Quorum(NamedTuple):
+    """Each key has n replicas; a read waits for r of them, a write for w."""
+
+    n: int
+    r: int
+    w: int
+
+
+class Access(NamedTuple):
+    """What a client needs to connect to one node.
+
+    options    the target's options
+    timeout_s  the time limit of one call
+    session    a dict shared by all clients of one thread, on any node (for a causal token, for example)
+    """
+
+    node: Node
+    site: Site
+    options: Mapping[str, Any]
+    timeout_s: float
+    session: dict[str, Any] | None = None
+
+    def endpoint(self, port: int) -> tuple[str, int]:
+        """Return the (host, port) at which the client reaches this port of its node."""
+        return self.site.endpoint(self.node, port)
+
+
+class Membership(Protocol):
+    """How nodes leave and join a target's cluster, for the fault `membership`. There is one change at a time.
+
+    Every call is sent to one node (`access`). Raising `Definite` means that nothing changed. After any other error the outcome is unknown,
+    and `view` decides.
+    """
+
+    async def view(self, access: Access) -> Sequence[str] | None:
+        """Return the names of the members that this node knows, including joining ones; None if it does not respond."""
+        ...
+
+    async def leave(self, access: Access, node: Node) -> None:
+        """Remove `node` from the cluster, by asking another node."""
+        ...
+
+    async def join(self, access: Access, node: Node, runs: Target) -> Target:
+        """Announce `node` to a member. The node is down, and its data will be removed. A repeated call must not add it twice.
+
+        Return the target that the node will run: a copy of its previous one (`runs`) whose `service` joins the cluster.
+        """
+        ...
+
+
+class Target:
+    """The base class of all targets. Override what your system supports; the defaults declare the rest as unsupported.
+
+    A minimal target has a `name`, a client (`client_class`) and `ready`. To start its own nodes it also needs `recipe` and `service`.
+
+    name        the registered name
+    title       one line for `splitbrain list`
+    options     the options that users set with -o key=value, found in `self.opt`; every target also has `ready_timeout` and `T`
+    workloads   the names of its workloads; the first is the default
+    ports       name -> port that the service listens on; "client" is used to probe readiness and endpoints
+    failover_s  T: how long the system needs for an election, with its default settings
+    elections   False for a system without leaders: faults are then not expected to provoke a failover
+    settle_s    the minimum time between the heal and the final reads
+    min_nodes   the smallest allowed number of nodes
+    spread      a description of the nodes' roles, if they have any
+    versions    the values of the option `version` for upgrades, oldest first; () if there is only one
+    downgrades  True if an older version can use a newer one's data
+    matrix      the folder with the rows for `splitbrain matrix`; None if it has no patterns to switch
+    levels      its tunable consistency levels, for `splitbrain pacelc`: name -> the options that select it
+    promises    the consistency models that it holds its system to, with their sources; the first row that applies counts
+    variables   set by the harness: option -> the `env:NAME` that its value came from
+    network     only if its nodes have no sockets: the network that carries their messages, on the local cluster only
+    """
+
+    name: ClassVar[str]
+    title: ClassVar[str] = ""
+    options: ClassVar[Mapping[str, Option]] = {}
+    workloads: ClassVar[Sequence[str]] = ()
+    ports: ClassVar[Mapping[str, int]] = {}
+    failover_s: ClassVar[float] = 1.0
+    elections: ClassVar[bool] = True
+    settle_s: float = 0.0
+    min_nodes: ClassVar[int] = 1
+    spread: ClassVar[str] = ""
+    versions: ClassVar[Sequence[str]] = ()
+    downgrades: ClassVar[bool] = False
+    matrix: ClassVar[Path | None] = None
+    levels: ClassVar[Mapping[str, Mapping[str, Any]]] = {}
+    promises: ClassVar[Sequence[Promise]] = ()
+    variables: Mapping[str, str] = {}
+    network: Any = None
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        self.opt = options
+
+    def recipe(self) -> Recipe | None:
+        """Return what its nodes need installed, or None if the target can only be attached to."""
+        return None
+
+    def node_names(self, count: int) -> list[str]:
+        """Return the names for `count` nodes."""
+        return node_names(count)
+
+    def conduct(self, setup: Any, folder: Path) -> int | None:
+        """Execute a run whose plan prescribes each message, write its folder, and return the exit code.
+
+        Return None for any other plan, which then runs on a cluster.
+        """
+        return None
+
+    def service(self, node: Node, site: Site) -> Service:
+        """Return the process that `node` runs."""
+        raise LookupError(f"{self.name} has no service of its own: attach to a running cluster")
+
+    def role(self, index: int) -> str:
+        """Return the role of a node in a cluster that the harness creates. n1 has index 0."""
+        return "node"
+
+    def serves(self, node: Node) -> bool:
+        """Return whether clients talk to this node. Only such nodes get load and final reads, but faults can affect all."""
+        return node.instance is None or node.instance.serves
+
+    @classmethod
+    def recognise(cls, container: Container) -> Instance | None:
+        """Return the instance of this system that runs in an existing container, or None if there is none.
+
+        A target that implements this is detected by `splitbrain look`, and by `splitbrain run` without a target.
+        """
+        return None
+
+    async def survey(self, site: Site) -> Survey:
+        """Inspect the running system without changing it. This may raise its client's exceptions."""
+        return Survey()
+
+    async def preflight(self, site: Site) -> Sequence[str]:
+        """Check an attached system once, before the run's first write, and return warnings to print.
+
+        Raise UsageError if the run must not begin: the login is refused, or its writes would destroy existing data.
+        """
+        return ()
+
+    async def tidy(self, site: Site, prefix: str) -> int:
+        """Remove everything with the run's key prefix from an attached system, and return the number of things removed."""
+        return 0
+
+    @classmethod
+    def judges(cls, options: Mapping[str, Any]) -> list[CheckerSpec]:
+        """Return the checkers that its runs need in addition to the workload's. `options` are as in the plan."""
+        return []
+
+    def client_class(self) -> type:
+        """Return the class of its clients. Its capabilities are checked before any node exists."""
+        raise LookupError(f"{self.name} has no client")
+
+    def client(self, access: Access) -> Client:
+        """Return a client for one process on one node. It is not open yet."""
+        return self.client_class()(access)  # type: ignore[no-any-return]
+
+    async def ready(self, access: Access) -> str | None:
+        """Return None if this node serves requests, else what is wrong, as text. This is polled until `ready_timeout`."""
+        raise LookupError(f"{self.name} does not say when it is ready")
+
+    async def in_sync(self, access: Access) -> str | None:
+        """Return None if this node has all acknowledged data, else what it still lacks, as text.
+
+        This is polled before the final reads until every node returns None, for at most `--final-wait` seconds. If a target does not
+        override it, dumps of its replicas are compared, or the final reads are repeated.
+        """
+        return None
+
+    async def primaries(self, site: Site) -> Sequence[str]:
+        """Return the names of the nodes that claim to be primary now; () if the system has no primaries."""
+        return ()
+
+    async def figures(self, access: Access) -> Mapping[str, Any]:
+        """Return a node's metrics, which are read at the end of the run; {} if it has none.
+
+        messages  how many messages it sent to other nodes
+        files     which files of its program were loaded (that of a pattern that is switched off is not)
+        warning   a sentence about data that the node dropped by design during the run (eviction); an invalid verdict repeats it
+        trips     how long replicas took to store a write: [[seconds ago, "peer" or "own", milliseconds], ...]
+        """
+        return {}
+
+    def holders(self, key: str, nodes: Sequence[Node]) -> Sequence[str] | None:
+        """Return the nodes that should hold this key of `Replica.dump`, or None if that is unknown, so any node may lack it."""
+        return None
+
+    def quorum(self, nodes: int) -> Quorum | None:
+        """Return N, R and W for this number of nodes, or None if it has no such quorums; staleness is then not predicted."""
+        return None
+
+    def at(self, version: str) -> Target:
+        """Return a copy of this target that runs another version."""
+        other = copy.copy(self)
+        other.opt = {**self.opt, "version": version}
+        return other
+
+    async def version(self, access: Access) -> str:
+        """Return the version that this node reports, or "" if it reports none."""
+        return ""
+
+    def membership(self) -> Membership | None:
+        """Return how nodes join and leave, or None if the members cannot change."""
+        return None
+
+    def settings(self) -> Mapping[str, Any]:
+        """Return what the conditions of `promises` are matched against: its options. Override it to add facts, such as the product."""
+        return self.opt
+
+    async def read_settings(self, access: Access) -> None:
+        """Read from a node the facts that `settings` adds to the options. Called once, when all nodes are ready and before the load."""
+
+    def promise(self, *subjects: str) -> Promise | None:
+        """Return the first row of `promises` that covers one of these subjects and applies to its settings, or None."""
+        return select_promise(self.promises, self.settings(), *subjects)
+
+    def model(self) -> str:
+        """Return the consistency model that its transactions promise, or "" for the workload's own. --consistency overrides it."""
+        promise = self.promise(TRANSACTIONS)
+        return promise.model if promise else ""
+
+
+BASE_OPTIONS: Mapping[str, Option] = {
+    "ready_timeout": Option(30.0, "seconds that the whole cluster may take to become ready"),
+    "T": Option(None, "failover time in seconds; the target's own by default", kind=float),
+}
+
+
+def get_declared_options(target: type[Target]) -> dict[str, Option]:
+    """Return a target's options, including those that every target has."""
+    return {**BASE_OPTIONS, **target.options}
+
+
+def get_failover_time(target: Target) -> float:
+    """Return T in seconds: the option's value, or else the target's `failover_s`."""
+    return float(target.opt.get("T") or target.failover_s)
+
+
+def list_secrets(target: Target) -> list[str]:
+    """Return the values of the target's options that must never be printed, longest first."""
+    declared = get_declared_options(type(target))
+    secret = {name for name, option in declared.items() if option.secret} | set(target.variables)
+    return sorted({str(target.opt[name]) for name in secret if target.opt.get(name)}, key=len, reverse=True)

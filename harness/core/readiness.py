@@ -1,0 +1,125 @@
+"""Waits until every node serves requests: before the run begins, and after all faults are healed.
+
+Results without a working node would mean nothing, and a node that does not recover is a finding. The target's `ready` probes a node, and
+the cluster tells whether its service still runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Protocol
+
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.util.log_tail import quote_log
+from splitbrain.harness.core.node_roles import get_non_target_nodes
+from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
+from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, to_user_error
+
+POLL_INTERVAL_S = 0.1
+LAST_TRY_S = 2.0
+PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
+
+
+class EventSink(Protocol):
+    """Records a run's events; the store's `EventLog` is one."""
+
+    def emit(self, event: str, fields: Mapping[str, Any], /) -> object: ...
+
+
+async def await_ready(target: Target, cluster: Cluster, access: Callable[[str], Access], folder: Path) -> None:
+    """Wait until all nodes are ready. After the target's `ready_timeout`, raise SetupError with a node's last reply."""
+    deadline = _start_ready_timeout(target)
+    waiting = await _poll_all(target, cluster, access, deadline)
+    if waiting:
+        limit_s = round(deadline.limit_s, 3)
+        node, (last_reply, tries) = next(iter(waiting.items()))
+        others = f" (nor were {', '.join(list(waiting)[1:])})" if len(waiting) > 1 else ""
+        raise SetupError(
+            f"{node} was not ready within {limit_s:g} s{others}: {last_reply}, {tries} tries{quote_log(folder / 'logs', node)}",
+            f"nothing was run, the logs are in {folder / 'logs' / node}",
+            f"read that log; on a slow machine try -o ready_timeout={2 * limit_s:g}",
+        )
+
+
+async def await_node(target: Target, cluster: Cluster, access: Access, limit_s: float) -> str:
+    """Wait until one node is ready. Return "", or its last reply if the time limit passes."""
+    result = await _poll_until_ready(target, cluster, access, Deadline(limit_s, fixed=not _has_default_timeout(target)))
+    return "" if result is None else result[0]
+
+
+async def await_recovery(
+    target: Target, cluster: Cluster, access: Callable[[str], Access], events: EventSink, logs: Path | None = None
+) -> list[dict[str, Any]]:
+    """Wait for all nodes after the heal. For each that is not ready, emit and return a `not-recovered` event with its last log line."""
+    deadline = _start_ready_timeout(target)
+    waiting = await _poll_all(target, cluster, access, deadline)
+    down = await find_still_down(target, cluster, access, list(waiting))  # a node may have come back while its probe was stuck
+    unrecovered = [
+        {"node": node, "waited_s": round(deadline.limit_s, 3), "says": waiting[node][0] + (quote_log(logs, node) if logs else "")}
+        for node in down
+    ]
+    for fields in unrecovered:
+        events.emit("not-recovered", fields)
+    return unrecovered
+
+
+async def find_still_down(target: Target, cluster: Cluster, access: Callable[[str], Access], nodes: Sequence[str]) -> list[str]:
+    """Probe these nodes once more, briefly, and return those that are not ready."""
+    deadline = Deadline(min(LAST_TRY_S, float(target.opt["ready_timeout"]) / 10), fixed=not _has_default_timeout(target))
+    answers = await asyncio.gather(*(_poll_until_ready(target, cluster, access(node), deadline) for node in nodes))
+    return [node for node, answer in zip(nodes, answers, strict=True) if answer is not None]
+
+
+def _start_ready_timeout(target: Target) -> Deadline:
+    """Start the deadline for readiness. The default grows with the machine's load; one that the user set does not."""
+    return Deadline(float(target.opt["ready_timeout"]), fixed=not _has_default_timeout(target))
+
+
+def _has_default_timeout(target: Target) -> bool:
+    option = getattr(target, "options", {}).get("ready_timeout", BASE_OPTIONS["ready_timeout"])
+    return bool(target.opt.get("ready_timeout") == option.default)
+
+
+async def _poll_all(target: Target, cluster: Cluster, access: Callable[[str], Access], deadline: Deadline) -> dict[str, tuple[str, int]]:
+    """Poll all nodes until each is ready or the time is up. Return node -> (last reply, tries) for those that are not."""
+    results = await asyncio.gather(*(_poll_until_ready(target, cluster, access(node.name), deadline) for node in cluster.nodes))
+    return {node.name: result for node, result in zip(cluster.nodes, results, strict=True) if result is not None}
+
+
+async def _poll_until_ready(target: Target, cluster: Cluster, access: Access, deadline: Deadline) -> tuple[str, int] | None:
+    """Poll one node. Return None once it is ready, or (its last reply, tries) if time runs out or its service has exited."""
+    if access.node.name in get_non_target_nodes(cluster):
+        return None
+    last_reply, tries = "it was never asked", 0
+    while left_s := deadline.left():
+        tries += 1
+        limit_s = min(scale_limit(PROBE_TIMEOUT_S), max(0.1, left_s))
+        try:
+            answer = await asyncio.wait_for(call_hook(target.ready, access), limit_s)
+        except TimeoutError:  # a last try that was cut short is less informative than the one before
+            answer = last_reply if tries > 1 and limit_s < PROBE_TIMEOUT_S else "it did not answer"
+        except SetupError:
+            raise  # waiting is useless
+        except Exception as error:  # the target's probe may fail in any way; its error is shown
+            user_error = to_user_error(error)
+            if user_error is not None and isinstance(error, PROGRAMMING_ERRORS):
+                raise user_error from error
+            answer = user_error.seen if user_error is not None else f"{type(error).__name__}: {error}"
+        if answer is None:
+            return None
+        last_reply = answer
+        status = None
+        try:
+            status = await cluster.status(access.node.name)
+        except LostError as error:  # it cannot recover, so stop waiting
+            return f"{error.seen} ({last_reply})", tries
+        except Exception:
+            pass
+        if status is not None and not status.running and status.exit_code is not None and tries > 3:
+            return f"its service ended with code {status.exit_code} ({last_reply})", tries
+        await asyncio.sleep(POLL_INTERVAL_S)
+    return last_reply, tries

@@ -1,0 +1,77 @@
+"""Time limits that grow with the machine's load.
+
+A limit that is generous on an idle machine is missed when twenty processes share a core. A slow helper would then count as dead, and a slow
+restart as a node that never recovers. So limits are multiplied by a factor derived from the load average. SPLITBRAIN_SLOWDOWN sets the
+factor instead, for example if the slow machine is a remote Docker host.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Awaitable
+from typing import Any, TypeVar
+
+from splitbrain.harness.core.errors import UsageError
+
+T = TypeVar("T")
+SLOWDOWN_VARIABLE = "SPLITBRAIN_SLOWDOWN"
+MAX_SLOWDOWN = 10.0
+NORMAL_LOAD = 2.0  # runnable processes per CPU that the unscaled limits allow for
+
+
+def measure_load() -> float:
+    """Return the number of runnable processes: the one-minute average or, since that lags, the current number if it is higher."""
+    with contextlib.suppress(OSError, ValueError, IndexError), open("/proc/loadavg") as file:
+        fields = file.read().split()
+        return max(float(fields[0]), float(fields[3].partition("/")[0]))
+    with contextlib.suppress(OSError):
+        return os.getloadavg()[0]
+    return 0.0
+
+
+def measure_slowdown() -> float:
+    """Return the current factor for time limits, from 1 to MAX_SLOWDOWN. Raise UsageError if SPLITBRAIN_SLOWDOWN is invalid."""
+    if not (text := os.environ.get(SLOWDOWN_VARIABLE, "")):
+        return min(MAX_SLOWDOWN, max(1.0, round(measure_load() / (NORMAL_LOAD * (os.cpu_count() or 1)), 1)))
+    with contextlib.suppress(ValueError):
+        if 1.0 <= float(text) <= MAX_SLOWDOWN:
+            return float(text)
+    raise UsageError(f"{SLOWDOWN_VARIABLE}={text!r} is not a number from 1 to {MAX_SLOWDOWN:g}", way_out=f"export {SLOWDOWN_VARIABLE}=3, or unset it")
+
+
+def scale_limit(limit_s: float) -> float:
+    """Return the time limit scaled for the current load."""
+    return limit_s * measure_slowdown()
+
+
+class Deadline:
+    """A time limit that starts now. When it expires it is extended as far as the load then justifies, unless it is `fixed`."""
+
+    def __init__(self, limit_s: float, fixed: bool = False) -> None:
+        self._start, self._unscaled_s, self._fixed = time.monotonic(), limit_s, fixed
+        self.limit_s = limit_s
+
+    def left(self) -> float:
+        """Return the seconds until the deadline, or 0 if it has passed."""
+        if not self._fixed and time.monotonic() >= self._start + self.limit_s:
+            self.limit_s = max(self.limit_s, scale_limit(self._unscaled_s))
+        return max(0.0, self._start + self.limit_s - time.monotonic())
+
+    async def wait(self, *futures: asyncio.Future[Any]) -> None:
+        """Wait until one of the futures is done, or the time is up."""
+        while not any(future.done() for future in futures) and (left := self.left()):
+            await asyncio.wait(futures, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+
+    async def run(self, step: Awaitable[T]) -> T:
+        """Return the result of `step`. Like asyncio.wait_for, cancel it and raise TimeoutError if the deadline passes."""
+        task = asyncio.ensure_future(step)
+        try:
+            await self.wait(task)
+        except asyncio.CancelledError:
+            task.cancel()
+            await asyncio.wait({task})
+            raise
+        return await asyncio.wait_for(task, 0)

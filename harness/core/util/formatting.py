@@ -1,0 +1,44 @@
+"""Formats text for messages: counts with their plurals, percentages, and escaped data of users.
+
+"1 reads" and "1e+02 %" look like errors, and raw data could contain secrets or terminal commands.
+"""
+
+from __future__ import annotations
+
+import re
+
+from splitbrain.harness.core.masking import mask_distinctive
+
+# Commands to CI servers in a job's output: `::error::` at the start of a line, `##[error]` and `##vso[…]` anywhere.
+_LINE_COMMAND, _INLINE_COMMAND = re.compile(r"^(\s*):(?=:[A-Za-z])"), re.compile(r"#(?=#(?:vso|teamcity)?\[)")
+
+
+def escape_line(text: str) -> str:
+    """Mask secrets, and escape the text as one line, so that a user's data cannot control a terminal or a CI server."""
+    text = mask_distinctive(text)
+    if not text.isprintable():
+        text = "".join(letter if letter.isprintable() else ascii(letter)[1:-1] for letter in text)
+    return _INLINE_COMMAND.sub(r"\\x23", _LINE_COMMAND.sub(r"\1\\x3a", text))
+
+
+def escape_lines(text: str) -> str:
+    """Mask and escape each line of a text."""
+    return "\n".join(map(escape_line, text.split("\n")))
+
+
+def format_count(number: int, thing: str, things: str = "") -> str:
+    """Format a count: `1 read`, `2,042 reads`. `things` is the plural, if it is irregular."""
+    return f"{number:,} {thing if number == 1 else things or f'{thing}s'}"
+
+
+def format_times(number: int) -> str:
+    """Format a number of times: `once`, `twice`, `3 times`."""
+    return {1: "once", 2: "twice"}.get(number, f"{number:,} times")
+
+
+def format_percent(part: int, whole: int) -> str:
+    """Format a percentage: `27 %`, `9.9 %`. It is never rounded to 0 or 100."""
+    if not part or part == whole:
+        return "100 %" if part else "0 %"
+    percent = 100 * part / whole
+    return f"{min(99, round(percent))} %" if percent >= 10 else f"{percent:.2g} %"

@@ -1,0 +1,53 @@
+"""Replaces Splitbrain's node names in messages by the user's names for them (labels): n1 by shop_redis_1.
+
+Histories, schedules and results use n1, n2, ..., but users know their containers and hosts. Only names that are separate words are
+replaced, and quoted output of services is left alone. Stored data keeps n1, and has the labels too.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+from splitbrain.harness.core.errors import SplitbrainError
+
+LAST_OUTPUT_MARKER, LOGGED_MARKER = "it said last: ", " logged: "  # the rest of the line is a service's output
+_NODE = re.compile(r"(?<![\w./@-])n[1-9]\d*(?![\w-]|[./:@]\w)")  # not a part of a path, an address or another name
+
+Names = Mapping[str, str]
+E = TypeVar("E", bound=SplitbrainError)
+
+
+def label_nodes(text: str, names: Names) -> str:
+    """Return the text with node names replaced by their labels."""
+    return "\n".join(_label_line(line, names) for line in text.split("\n")) if names else text
+
+
+def _label_line(line: str, names: Names) -> str:
+    message, marker, quoted_output = line.partition(LOGGED_MARKER if LOGGED_MARKER in line else LAST_OUTPUT_MARKER)
+    for node, name in names.items():
+        message = message.replace(f"{node} ({name})", node)  # avoid repeating the name
+    return _NODE.sub(lambda found: names.get(found[0], found[0]), message) + marker + quoted_output
+
+
+def label_nodes_in_data(value: Any, names: Names, texts: bool = True) -> Any:
+    """Return nested data with node names replaced by their labels in keys and, with `texts`, also inside strings."""
+    if not names:
+        return value
+    if isinstance(value, dict):
+        return {names.get(key, key): label_nodes_in_data(each, names, texts) for key, each in value.items()}
+    if isinstance(value, list | tuple):
+        return [label_nodes_in_data(each, names, texts) for each in value]
+    return label_nodes(value, names) if texts and isinstance(value, str) else value
+
+
+def label_nodes_in_error(error: E, names: Names) -> E:
+    """Replace node names by their labels in the error's message, and return the error."""
+    error.seen, error.left, error.way_out = (label_nodes(words, names) for words in (error.seen, error.left, error.way_out))
+    return error
+
+
+def read_node_labels(events: Any) -> dict[str, str]:
+    """Return node -> its name in its own cluster, from a run's events; {} if the nodes have no other names."""
+    return next((dict(event.get("labels") or {}) for event in events if event.get("event") == "nodes"), {})

@@ -1,0 +1,278 @@
+"""Verdicts: valid, unknown or invalid, with a witness for each anomaly that can be checked by hand.
+
+Checkers create verdicts, results.json stores them, and reports show them. Verdicts combine to the worst one, in the order true < unknown <
+false. The classes' docstrings are part of the JSON Schema of results.json.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
+from typing import Any, Literal
+
+import msgspec
+
+Valid = bool | Literal["unknown"]
+SCHEMA_VERSION = 1
+SERVING, ROLE = "serving", "role:"  # values of `Downtime.of`; ROLE is a prefix
+
+
+class Downtime(msgspec.Struct, omit_defaults=True):
+    """A time when all nodes of a group were down at once.
+
+    nodes   the group
+    to_s    None if nothing ended it
+    of      which group it is: "" the whole cluster, "serving" the nodes that clients talk to, "role:db" those of a role
+    moment  True if it was only at some moment between the two times (one op killed and restarted the nodes)
+    faults  the indices of the invocations of the faults that caused it
+    """
+
+    nodes: list[str]
+    from_s: float
+    to_s: float | None
+    of: str = ""
+    moment: bool = False
+    faults: list[int] = []
+
+    def text(self) -> str:
+        """Format the downtime: `all 3 nodes were down at once from 12.1 s to 13.0 s`."""
+        kind = f"{self.of.removeprefix(ROLE)} node" if self.of.startswith(ROLE) else "node"
+        which = " that clients talk to" if self.of == SERVING else ""
+        many = len(self.nodes) > 1
+        who = f"all {len(self.nodes)} {kind}s{which} were down at once" if many else f"{self.nodes[0]}, the only {kind}{which}, was down"
+        until = "the end" if self.to_s is None else f"{self.to_s:.1f} s"
+        return f"{who} {'for a moment between' if self.moment else 'from'} {self.from_s:.1f} s {'and' if self.moment else 'to'} {until}"
+
+
+class Wrote(msgspec.Struct):
+    """A line of a node's service log, possibly shortened, with the time at which the controller received it."""
+
+    node: str
+    at_s: float
+    text: str
+
+
+class Happened(msgspec.Struct, omit_defaults=True):
+    """What happened between two moments of a run.
+
+    all_down   when all nodes were down at once
+    faults     the faults in effect, likeliest cause first
+    others     how many more faults there were
+    kinds      the kinds of all these faults
+    primaries  changes of the primary: {"at_s", "before": [nodes], "now": [nodes], "since_s": since when the former were primary,
+               "held": how many entries each node held then, if known}
+    wrote      relevant lines of the nodes' logs, most relevant first
+    earlier    if no fault was in effect: the last one before, whose effects may have lasted
+    """
+
+    all_down: list[Downtime] = []
+    faults: list[str] = []
+    others: int = 0
+    kinds: list[str] = []
+    primaries: list[dict[str, Any]] = []
+    wrote: list[Wrote] = []
+    earlier: str = ""
+
+    def __bool__(self) -> bool:
+        return bool(self.all_down or self.faults or self.primaries)
+
+
+class Primaries(msgspec.Struct):
+    """A time when more nodes than the `usual` number claimed to be primary. `to_s` is None if no later poll showed a change."""
+
+    nodes: list[str]
+    from_s: float
+    to_s: float | None
+    usual: int = 1
+
+
+class Shrank(msgspec.Struct):
+    """A time in which nodes lost entries. `nodes` maps each to its numbers of entries at the first and the second time."""
+
+    between_s: tuple[float, float]
+    nodes: dict[str, tuple[int, int]]
+
+
+class Loss(msgspec.Struct, omit_defaults=True):
+    """A group of lost items that may all have disappeared at one moment.
+
+    acknowledged_s  when the first and the last of them were acknowledged
+    between_s       if all disappeared at one moment, it lies between these times; at the second they are missing
+    by              node -> how many of them it acknowledged
+    ops             the positions of these four moments
+    seen            whether a read showed all of them at the start of `between_s`; otherwise each existed at least when acknowledged
+
+    Only for runs:
+
+    shrank          when nodes' entry counts dropped, the largest drop first
+    happened        what happened at the largest drop; else in `between_s`, or since the first acknowledgement if they were not `seen`
+    during          the faults that were in effect at every one of their acknowledgements
+    since           the faults that began in the second before the first acknowledgement
+    """
+
+    count: int
+    acknowledged_s: tuple[float, float]
+    between_s: tuple[float, float]
+    by: dict[str, int] = {}
+    ops: list[int] = []
+    seen: bool = False
+    shrank: list[Shrank] = []
+    happened: Happened = msgspec.field(default_factory=Happened)
+    during: list[str] = []
+    since: list[str] = []
+
+
+class Example(msgspec.Struct, omit_defaults=True):
+    """The earliest of the reported violations: when it arose, and what happened then.
+
+    between_s  the state was correct at the first time and wrong at the second; the first is None if nothing shows it correct
+    during     kind of fault -> how many of the reported violations arose while one was in effect; "" counts those without a fault
+    of         how many reported violations were examined
+    before     how many of them arose before the first fault began (later, even a healed fault may have had effects)
+    """
+
+    type: str
+    between_s: tuple[float | None, float]
+    kind: str | None = None
+    key: Any = None
+    happened: Happened = msgspec.field(default_factory=Happened)
+    during: dict[str, int] = {}
+    of: int = 0
+    before: int = 0
+
+
+class Known(msgspec.Struct):
+    """A known finding with the same settings, faults and anomalies as a run. Its control is the same test with a safe setting.
+
+    about    what it is, in a sentence
+    change   option of the target -> its value in the control, which is valid
+    source   who published it, or what documents it
+    replay   if the run is the finding's own test: the arguments that turn a replay of it into the control
+    control  the arguments of `splitbrain` that run the control itself
+    """
+
+    name: str
+    about: str
+    change: dict[str, str]
+    source: str = ""
+    replay: list[str] = []
+    control: list[str] = []
+
+
+class AtEnd(msgspec.Struct):
+    """What became of one kind of acknowledged item (adds, keys, ...) by the end of a history.
+
+    of              the kind of item: a key of THINGS, built in or in a checker's module
+    acknowledged    how many were acknowledged, and so had to be there at the end
+    on_no_node      how many of these no final read has
+    on_some_nodes   how many of these only some nodes' final reads have
+    not_on          node -> how many of `on_some_nodes` it lacks
+    unacknowledged  how many other items a read had shown, but a final read lacks
+    late            how many were missed by a read that began after their acknowledgement, but appeared later
+    late_reads      how many of all `reads` missed such an item
+    late_s          how long the oldest missed item had been acknowledged by then; null if ops have no times
+    nodes           the nodes that were read at the end; empty if the history names none
+    unread          the nodes that did not answer every final read
+    lost            when the items that are on no node disappeared
+    """
+
+    of: str
+    acknowledged: int = 0
+    on_no_node: int = 0
+    on_some_nodes: int = 0
+    not_on: dict[str, int] = {}
+    unacknowledged: int = 0
+    late: int = 0
+    late_reads: int = 0
+    reads: int = 0
+    late_s: float | None = None
+    nodes: list[str] = []
+    unread: list[str] = []
+    lost: list[Loss] = []
+
+    def add(self, must: Collection[Hashable], shown: Mapping[str, Collection[Hashable]], nodes: Sequence[str]) -> frozenset[Hashable]:
+        """Count one object (a set, an account, a list), and return its items that are on no node.
+
+        `must` holds the items that had to be there, `shown` what each node's final read returned, and `nodes` all that should have been
+        read.
+        """
+        self.acknowledged += len(must)
+        self.nodes = sorted({*self.nodes, *filter(None, shown)})
+        self.unread = sorted({*self.unread, *(node for node in nodes if node not in shown)})
+        present = {node: frozenset(must).intersection(elements) for node, elements in shown.items()}
+        somewhere = frozenset[Hashable]().union(*present.values())
+        self.on_no_node += len(must) - len(somewhere)
+        self.on_some_nodes += len(somewhere) - len(somewhere.intersection(*present.values()))
+        for node, elements in sorted(present.items()):
+            if missing_count := len(somewhere) - len(elements):
+                self.not_on[node] = self.not_on.get(node, 0) + missing_count
+        return frozenset(must) - somewhere
+
+
+class Anomaly(msgspec.Struct, omit_defaults=True):
+    """One violation.
+
+    type       a stable identifier: nonlinearizable, lost-write, G-single, ...
+    message    one sentence that demonstrates it, with op numbers as #index
+    ops        the indices of the ops that demonstrate it (positions in the file if it has no indices)
+    kind       a more specific name, such as stale-read
+    key        the independent key, if any
+    rules_out  the consistency models that this alone rules out (names in elle_models.tsv)
+    witness    the data for the verifier: the edges of a cycle, a window of ops, or an element and its reads
+    allowed    the expected model allows this one, though others of its type may violate it
+
+    Filled in by the harness after the check:
+
+    faults     the faults that were active then, likeliest cause first
+    all_down   when all nodes were down at once during it
+    wrote      relevant lines of the nodes' logs
+    rests_on   the assumptions without which it disappears, each with the option that changes it
+    failed     the invocation and completion of a failed operation that wrote the value, if no other one did
+    """
+
+    type: str
+    message: str
+    ops: list[int] = []
+    kind: str | None = None
+    key: Any = None
+    rules_out: list[str] = []
+    witness: dict[str, Any] = {}
+    faults: list[str] = []
+    all_down: list[Downtime] = []
+    wrote: list[Wrote] = []
+    rests_on: list[str] = []
+    failed: list[int] = []
+    allowed: bool = False
+
+
+class Verdict(msgspec.Struct, omit_defaults=True):
+    """The result of one checker.
+
+    valid       True, False or "unknown"
+    reason      why it is unknown, or in what sense it is valid; one sentence
+    anomalies   the witnesses, worst first; their number is capped per type
+    counts      anomaly type -> the total number
+    not_models  the weakest consistency models that are violated ("not" in results.json)
+    holds       the strongest models that still hold
+    facts       statistics for the report
+    broken      the types in `counts` that violate the promised model; empty means all of them
+    at_end      the state of acknowledged data at the end
+    """
+
+    valid: Valid
+    reason: str = ""
+    anomalies: list[Anomaly] = []
+    counts: dict[str, int] = {}
+    not_models: list[str] = []
+    holds: list[str] = []
+    facts: dict[str, Any] = {}
+    broken: list[str] = []
+    at_end: list[AtEnd] = []
+
+
+_RANK: dict[Valid, int] = {True: 0, "unknown": 1, False: 2}
+
+
+def worst_verdict(valids: Iterable[Valid]) -> Valid:
+    """Return the worst of several verdicts, or "unknown" if there are none."""
+    ranked = sorted(valids, key=_RANK.__getitem__)
+    return ranked[-1] if ranked else "unknown"

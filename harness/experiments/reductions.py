@@ -1,0 +1,147 @@
+"""Generates smaller variants of a run: fewer faults, shorter faults, less load, fewer nodes.
+
+One two-second partition is easier to understand than eleven faults in a minute. The input is a recorded schedule, with absolute times and
+named nodes. Variants that remove the most come first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.util.formatting import format_count
+
+MIN_FAULT_S, MIN_RATE = 0.2, 20.0
+SINGLE_NODE_FAULTS = ("kill", "restart", "stop", "pause", "power", "clock", "clients")  # faults that need no second node
+Line = Mapping[str, Any]
+
+
+class ShrinkCase(NamedTuple):
+    """A test case to shrink: a plan and its schedule lines."""
+
+    plan: Plan
+    lines: Sequence[Line]
+
+    def with_changes(self, lines: Sequence[Line] | None = None, **settings: Any) -> ShrinkCase:
+        """Return a copy with other schedule lines or plan settings."""
+        return ShrinkCase(msgspec.structs.replace(self.plan, **settings), self.lines if lines is None else lines)
+
+
+class Variant(NamedTuple):
+    """A smaller case, with a description of the reduction."""
+
+    what: str
+    case: ShrinkCase
+
+
+def parse_schedule_time(text: Any) -> float:
+    """Parse a time from a recorded schedule ("1902ms", "1.9s" or 2) into seconds."""
+    word = str(text)
+    return float(word[:-2]) / 1000 if word.endswith("ms") else float(word.removesuffix("s"))
+
+
+def read_node_roles(events: Iterable[Mapping[str, Any]]) -> dict[str, str]:
+    """Return the role of each node of a run. A target may have more nodes than the plan counts."""
+    nodes_event = next((event for event in events if event["event"] == "nodes"), {})
+    return {node: (nodes_event.get("roles") or {}).get(node, "node") for node in nodes_event.get("nodes", ())}
+
+
+def simplify_line(line: Line, nodes: Sequence[str]) -> dict[str, Any]:
+    """Simplify a recorded line: round times to a tenth of a second, and drop a list of pairs that just isolates the selected nodes."""
+    simplified = dict(line)
+    for key in ("at", "for"):
+        if key in simplified:
+            simplified[key] = f"{max(0.1 if key == 'for' else 0.0, round(parse_schedule_time(simplified[key]), 1)):g}s"
+    selected = simplified.get("target") or []
+    pairs = {(a, b) for a in selected for b in nodes if b not in selected} | {(b, a) for a in selected for b in nodes if b not in selected}
+    if simplified.get("shape") == "custom" and pairs and {(a, b) for a, b in simplified.get("pairs", ())} == pairs:
+        del simplified["shape"], simplified["pairs"]
+    if isinstance(selected, list) and len(selected) == 1:
+        simplified["target"] = selected[0]
+    return simplified
+
+
+def remove_faults(case: ShrinkCase) -> Iterator[Variant]:
+    """Yield variants with each half of the faults, then variants without one fault, starting from the last."""
+    lines, count = list(case.lines), len(case.lines)
+    if count > 3:
+        yield Variant("the first half of the faults", case.with_changes(lines[: count // 2]))
+        yield Variant("the second half of the faults", case.with_changes(lines[count // 2 :]))
+    for at in reversed(range(count)):
+        yield Variant(f"no {describe_fault_line(lines[at])}", case.with_changes([*lines[:at], *lines[at + 1 :]]))
+
+
+def shorten_faults(case: ShrinkCase) -> Iterator[Variant]:
+    """Yield variants in which one fault lasts half as long."""
+    for at, line in enumerate(case.lines):
+        half = parse_schedule_time(line.get("for", 0)) / 2
+        if half >= MIN_FAULT_S:
+            halved = {**line, "for": f"{half:.1f}s"}
+            yield Variant(
+                f"{describe_fault_line(halved)} instead of {2 * half:.1f} s", case.with_changes([*case.lines[:at], halved, *case.lines[at + 1 :]])
+            )
+
+
+def trim_idle_time(case: ShrinkCase) -> Iterator[Variant]:
+    """Yield variants in which the faults start earlier, the run ends soon after them, or the healthy phase is shorter."""
+    first = min((parse_schedule_time(line["at"]) for line in case.lines), default=0.0) - 1.0
+    if first >= 1.0:
+        moved = [{**line, "at": f"{parse_schedule_time(line['at']) - first:.1f}s"} for line in case.lines]
+        yield Variant(f"all faults {first:.1f} s earlier", case.with_changes(moved, time_limit=max(1.0, case.plan.time_limit - first)))
+    last = max((parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) for line in case.lines), default=0.0) + 1.0
+    if last + 1.0 < case.plan.time_limit:
+        yield Variant(f"{last:.1f} s instead of {case.plan.time_limit:g} s", case.with_changes(time_limit=round(last, 1)))
+    if case.plan.healthy > 1.0:
+        yield Variant("1 s before the faults begin", case.with_changes(healthy=1.0))
+
+
+def reduce_load(case: ShrinkCase, nodes: int) -> Iterator[Variant]:
+    """Yield a variant with half the clients, and one with half the operation rate."""
+    threads = case.plan.threads(nodes)
+    if threads > 2:
+        yield Variant(f"{format_count(threads // 2, 'client')} instead of {threads}", case.with_changes(concurrency=str(threads // 2)))
+    if case.plan.rate / 2 >= MIN_RATE:
+        yield Variant(f"{case.plan.rate / 2:g} operations a second", case.with_changes(rate=case.plan.rate / 2))
+
+
+def remove_nodes(case: ShrinkCase, least: int) -> Iterator[Variant]:
+    """Yield variants with only the first 1, 3 or 5 nodes, unless a fault selects a removed node without selecting all nodes."""
+    plan = case.plan
+    for count in (1, 3, 5):
+        if plan.attach or not least <= count < plan.nodes or (count == 1 and any(line["fault"] not in SINGLE_NODE_FAULTS for line in case.lines)):
+            continue
+        kept = {f"n{number}" for number in range(1, count + 1)}
+        if all(set(_list_selected_nodes(line)) <= kept or len(_list_selected_nodes(line)) == plan.nodes for line in case.lines):
+            lines = [_restrict_to_nodes(line, kept) for line in case.lines]
+            yield Variant(f"{format_count(count, 'node')} instead of {plan.nodes}", case.with_changes(lines, nodes=count))
+
+
+def _list_selected_nodes(line: Line) -> Sequence[str]:
+    target = line.get("target") or []
+    return [target] if isinstance(target, str) else target
+
+
+def _restrict_to_nodes(line: Line, kept: set[str]) -> Line:
+    if isinstance(line.get("target"), list):
+        line = {**line, "target": [node for node in line["target"] if node in kept]}
+    if "pairs" not in line:
+        return line
+    endpoints = kept | {"all clients"} | {f"clients of {node}" for node in kept}
+    return {**line, "pairs": [pair for pair in line["pairs"] if endpoints.issuperset(pair)]}
+
+
+def describe_fault_line(line: Line) -> str:
+    """Describe a fault briefly, such as `partition of n1 at 1.9 s for 2.4 s`."""
+    selected = ", ".join(_list_selected_nodes(line))
+    lasts = f" for {parse_schedule_time(line['for']):.1f} s" if "for" in line else ""
+    return f"{line['fault']}{f' of {selected}' if selected else ''} at {parse_schedule_time(line['at']):.1f} s{lasts}"
+
+
+def describe_case(case: ShrinkCase) -> str:
+    """Describe a case in one line."""
+    plan = case.plan
+    load = f"{format_count(plan.threads(plan.nodes), 'client')}, {plan.rate:g} operations a second"
+    return f"{format_count(len(case.lines), 'fault')} in {plan.time_limit:g} s, {format_count(plan.nodes, 'node')}, {load}"

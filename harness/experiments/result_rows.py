@@ -1,0 +1,46 @@
+"""Stores the results of a series of runs in an append-only file, one JSON line per run.
+
+A series takes hours, so finished runs are not repeated after an interruption. Each kind of series has its own struct for a row. A line that
+was truncated by a kill is skipped, so that run is repeated.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from splitbrain.harness.store.runs import report_write_errors
+
+T = TypeVar("T")
+
+
+def read_rows(path: Path, kind: type[T]) -> list[T]:
+    """Return all rows that can be decoded."""
+    rows = []
+    for line in path.read_bytes().splitlines() if path.is_file() else []:
+        with contextlib.suppress(msgspec.DecodeError):
+            rows.append(msgspec.json.decode(line, type=kind))
+    return rows
+
+
+def add_row(path: Path, row: msgspec.Struct) -> None:
+    """Append a row. Raise SetupError if the file cannot be written."""
+    with report_write_errors(path.parent, "the run itself is there"):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with path.open("a+b") as file:
+            file.seek(max(0, file.tell() - 1))
+            truncated = file.read(1) not in (b"", b"\n")  # if so, end that line first
+            file.write(b"\n" * truncated + msgspec.json.encode(row) + b"\n")
+
+
+def replace_rows(path: Path, rows: Sequence[msgspec.Struct]) -> None:
+    """Replace all rows atomically. Raise SetupError if the file cannot be written."""
+    new = path.with_suffix(".new")
+    with report_write_errors(path.parent, "no run was begun"):
+        new.parent.mkdir(parents=True, exist_ok=True)
+        new.write_bytes(b"".join(msgspec.json.encode(row) + b"\n" for row in rows))
+        new.replace(path)

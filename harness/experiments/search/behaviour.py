@@ -1,0 +1,127 @@
+"""Reduces a run to a set of features, so that two runs with equal features behaved alike.
+
+A search must notice new behaviour before it becomes an anomaly, and without instrumenting the system. So features come from what every run
+stores: log lines, changes of primary, outcomes of operations and differences between replicas. The faults themselves are not features.
+
+Noise must produce few features, or the search would chase it. Text is stripped of numbers, names and addresses, counts are rounded to
+powers of four, and the order of events counts only if they are well apart in time.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.core.op import INVOKE, OK
+from splitbrain.harness.experiments.search.availability import TimedFeature, extract_timed_availability
+from splitbrain.harness.store.logs import LogLine, ServiceLines
+
+MAX_TEMPLATE_CHARS = 80  # characters of a line's shape
+MAX_LINES_PER_NODE = 20_000  # of each node
+MIN_ORDER_GAP_NS = 300_000_000  # lines that are closer may have come in either order
+_CALENDAR = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun"
+_NAMES = re.compile(rf"\b(?:{_CALENDAR})\b|\b[a-f]{{6,}}\b|'[^' ]*'|\"[^\" ]*\"|\([^)]*\)|\[[^\]]*\]")
+_NUMBERS = re.compile(r"[^\s=,;:]*\d[^\s=,;]*")  # any word with a digit
+_REPEATED = re.compile(r"#(?:[\s,:;.-]*#)+")
+_SPACE = re.compile(r"\s+")
+
+
+def extract_features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> frozenset[str]:
+    """Return all features of a stored run, from the start of its load to the end of its final reads."""
+    return frozenset(extract_timed_features(folder, history, events))
+
+
+def extract_timed_features(folder: Path, history: History, events: Sequence[Mapping[str, Any]]) -> dict[str, float | None]:
+    """Map each feature to the second of the fault phase at which it first appeared, or to None if it describes the whole run."""
+    phases = {event["phase"]: int(event["time"]) for event in events if event["event"] == "phase"}
+    begin, end = phases.get("healthy", 0), phases.get("down", int(events[-1]["time"]) if events else 0)
+    lines: dict[str, list[LogLine]] = {}
+    for line in ServiceLines(folder / "logs", events).between(begin, end):
+        if len(of_node := lines.setdefault(line.node, [])) < MAX_LINES_PER_NODE:
+            of_node.append(line)
+    found: dict[str, float | None] = dict.fromkeys((*_extract_replica_features(events), *_extract_exit_features(events)))
+    for some in (_extract_log_features(lines), _extract_primary_features(events), _extract_error_features(history), extract_timed_availability(history, begin, phases.get("settle", end))):
+        for feature, time in some:
+            found.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
+    return found
+
+
+def make_log_template(text: str) -> str:
+    """Reduce a log line (or a JSON line's message) to a template, such as `Replica # asks for synchronization`."""
+    if text.startswith("{"):
+        with contextlib.suppress(ValueError):
+            fields = json.loads(text)
+            text = str(fields.get("msg") or fields.get("message") or " ".join(fields))
+    return _SPACE.sub(" ", _REPEATED.sub("#", _NUMBERS.sub("#", _NAMES.sub("#", text)))).strip()[:MAX_TEMPLATE_CHARS]
+
+
+def bucket_count(count: int) -> str:
+    """Return a count rounded down to a power of four, as in "16+"."""
+    power = 1
+    while power * 4 <= count:
+        power *= 4
+    return f"{power}+" if count else "0"
+
+
+def _extract_log_features(lines: Mapping[str, Sequence[LogLine]]) -> Iterator[TimedFeature]:
+    """Yield a feature for each log template, noting whether one node or several logged it, and for the order of new templates."""
+    templates = sorted((line.time, node, make_log_template(line.text)) for node, some in lines.items() for line in some)
+    nodes: dict[str, set[str]] = {}
+    firsts = []
+    for time, node, text in templates:
+        if text not in nodes:
+            firsts.append((time, node, text))
+        nodes.setdefault(text, set()).add(node)
+    yield from ((f"log {text}: on {'one node' if len(nodes[text]) == 1 else 'several'}", time) for time, _, text in firsts)
+    # Keep only the first new template after each quiet gap. Within a burst, the order is noise.
+    burst_starts = [*islice(firsts, 1), *(after for before, after in pairwise(firsts) if after[0] - before[0] >= MIN_ORDER_GAP_NS)]
+    for (_, one, first), (time, other, second) in pairwise(burst_starts):
+        yield f"order {first} > {second}: {'same' if one == other else 'other'} node", time
+
+
+def _extract_primary_features(events: Iterable[Mapping[str, Any]]) -> Iterator[TimedFeature]:
+    """Yield the recent sequence of primaries at each change. Nodes are numbered by first appearance, as in 1 > 1+2 > 2."""
+    numbers: dict[str, int] = {}
+    steps = []
+    for event in events:
+        if event["event"] == "primary-changed":
+            steps.append("+".join(map(str, sorted(numbers.setdefault(node, len(numbers) + 1) for node in event["primaries"]))))
+            yield f"primaries {' > '.join(steps[-4:])}", int(event["time"])
+
+
+def _extract_error_features(history: History) -> Iterator[TimedFeature]:
+    """Yield a feature for each way in which operations failed, with the rough count and the number of nodes."""
+    ended: Counter[tuple[str, str, str]] = Counter()
+    where: dict[tuple[str, str, str], set[str]] = {}
+    first: dict[tuple[str, str, str], int] = {}
+    for op in history.ops:
+        if op.is_client and op.type not in (INVOKE, OK):
+            kind = (op.f, op.type, make_log_template(str(op.error or "")))
+            ended[kind] += 1
+            first.setdefault(kind, op.time)
+            where.setdefault(kind, set()).add(op.node or "")
+    for (f, type_, error), count in ended.items():
+        yield f"op {f} {type_} {error}: {bucket_count(count)} on {len(where[f, type_, error])}", first[f, type_, error]
+
+
+def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield features for how far the replicas diverged after heals, and for how long."""
+    for event in events:
+        if event["event"] == "convergence":
+            yield f"replicas apart at most {bucket_count(event.get('worst', 0))}, at the end {bucket_count(event.get('still', 0))}"
+            for heal in event.get("heals", ()):
+                took = heal.get("equal_after_s")
+                yield f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for {'good' if took is None else bucket_count(round(took * 4))}"
+
+
+def _extract_exit_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield features for services that exited on their own and nodes that did not recover."""
+    counts = Counter(event["event"] for event in events if event["event"] in ("unexpected-exit", "not-recovered", "lost"))
+    yield from (f"{kind}: {count}" for kind, count in counts.items())

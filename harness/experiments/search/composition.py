@@ -1,0 +1,120 @@
+"""Composes new schedules step by step: first each move once, then the moves and sequences that promise the most new behaviour.
+
+A move is a kind of fault with its shape and node selector, such as "kill of the primary". The moves are those that a random run of the plan
+would sample. Random faults have fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs to appear, and a
+particular pair in a row takes hundreds.
+
+For each step, one candidate per move is generated with a random length and timing. One is then chosen at random, weighted by the scores of
+its traits (`credit.py`).
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Sequence
+from random import Random
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.experiments.search.credit import TraitScores, Step
+from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.protocols.target import Target
+
+SAMPLE_SIZE = 1000  # roughly this many random faults are sampled to discover the moves
+LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # in failover times: a short fault ends before a failover, a long one does not
+GAP_T = (0.3, 1.0)
+MIN_FAULT_S = 0.4
+ONE, PRIMARY = "one", "primary-or-one"
+AFTER, AT_END, DURING = TIMINGS = ("after", "at the end of", "during")
+
+
+class Move(NamedTuple):
+    """A kind of fault with its shape and node selector. `drawn` holds the sampled schedule lines of this move, with their parameters."""
+
+    name: str
+    drawn: Sequence[dict[str, Any]]
+
+
+class Moves(NamedTuple):
+    """The moves available for a plan, with its number of nodes, its failover time and the length of its fault phase."""
+
+    moves: Sequence[Move]
+    nodes: int
+    failover_s: float
+    limit_s: float
+
+
+class _PlacedStep(NamedTuple):
+    """A scheduled step, its schedule line, and the node selector of its move (`whom`)."""
+
+    step: Step
+    line: dict[str, Any]
+    whom: str
+
+
+def discover_moves(plan: Plan) -> Moves:
+    """Find the plan's moves by sampling a long random schedule."""
+    setup = set_up(msgspec.structs.replace(plan))
+    long_plan = msgspec.structs.replace(plan, time_limit=SAMPLE_SIZE * max(plan.interval, 3 * setup.failover_s, 2.0))
+    has_primary = type(setup.target).primaries is not Target.primaries and len(setup.nodes) > 1
+    found: dict[str, list[dict[str, Any]]] = {}
+    for line in setup._replace(plan=long_plan).schedule(setup.nodes).strikes():
+        if line["target"] == PRIMARY and not has_primary:
+            line["target"] = ONE
+        selector = {PRIMARY: "the primary"}.get(line["target"], line["target"])
+        name = " ".join(filter(None, (line["fault"], line.get("shape"), selector and f"of {selector}")))
+        found.setdefault(name, []).append(line)
+    return Moves([Move(name, drawn) for name, drawn in found.items()], len(setup.nodes), setup.failover_s, plan.time_limit)
+
+
+def compose_schedule(moves: Moves, prospects: TraitScores, tried: Collection[str], rng: Random) -> tuple[GeneratedSchedule, list[Step]]:
+    """Compose a schedule that fills the time limit. Moves that are not in `tried` come first, and do not overlap other faults."""
+    placed: list[_PlacedStep] = []
+    untried = [move for move in moves.moves if move.name not in tried]
+    how = "faults not tried yet" if untried else "composed"
+    while True:
+        choices = [(move, _place_step(move, placed, moves, not untried, rng)) for move in untried or moves.moves]
+        # The square root flattens the random weights, so that rare moves still get their turn.
+        weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.score, each.step.traits)) for move, each in choices]
+        move, chosen = rng.choices(choices, weights)[0]
+        if placed and chosen.step.at_s + MIN_FAULT_S > moves.limit_s:
+            break
+        placed.append(chosen)
+        untried = [other for other in untried if other is not move]
+    return GeneratedSchedule([each.line for each in placed], how), [each.step for each in placed]
+
+
+def _place_step(move: Move, before: Sequence[_PlacedStep], moves: Moves, may_overlap: bool, rng: Random) -> _PlacedStep:
+    """Create a random step with this move after the steps `before`. If `may_overlap` is true, it may touch or overlap the last one."""
+    line = dict(rng.choice(move.drawn))
+    fault, selector, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
+    at_s, for_s = 0.0, max(MIN_FAULT_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
+    traits = [move.name, f"{length} {fault}"]
+    if before:
+        last = before[-1]
+        when = rng.choice(TIMINGS if last.step.fault != fault else (AFTER, AT_END)) if may_overlap else AFTER
+        at_s = _choose_start(when, before, moves.failover_s, rng)
+        where = rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
+        if where:
+            line["target"] = last.line["name"] if where == "the same node" else f"one of others of {last.line['name']}"
+        traits += [f"{when}, {where}", f"{fault} {when} {last.step.fault}, {where}"]
+    for_s = max(MIN_FAULT_S, min(for_s, moves.limit_s - at_s))
+    line |= {"name": f"step{len(before) + 1}", "at": round(at_s, 3)}
+    if line.pop("instant", False):
+        for_s = MIN_FAULT_S
+    else:
+        line["for"] = round(for_s, 3)
+    return _PlacedStep(Step(fault, traits, round(at_s, 3), round(for_s, 3)), line, selector)
+
+
+def _choose_start(when: str, before: Sequence[_PlacedStep], failover_s: float, rng: Random) -> float:
+    """Choose a step's start time: during the last step, at its end, or after all steps have ended."""
+    last = before[-1].step
+    if when == DURING:
+        return last.at_s + rng.uniform(0.3, 0.9) * last.for_s
+    if when == AT_END:
+        return last.at_s + last.for_s + rng.uniform(-0.05, 0.05)
+    return max(each.step.at_s + each.step.for_s for each in before) + rng.uniform(*GAP_T) * failover_s

@@ -1,0 +1,119 @@
+"""The corpus of a search: all its runs, how rare each feature is, and which schedule to mutate next.
+
+Each finished run is one line on disk, so a search resumes where it was stopped or killed.
+
+Sources: the share of features seen only once estimates the chance of seeing a new one (Good, The population frequencies of species, 1953).
+Schedules with rare features are mutated more often, as in AFLFast (Böhme et al., CCS 2016).
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.experiments.result_rows import add_row, read_rows
+from splitbrain.harness.experiments.search.credit import TraitScores, Step
+
+YIELD_WINDOW = 8  # runs over which the yield of mutating or composing is measured
+
+
+class SearchRun(msgspec.Struct):
+    """One run of a search.
+
+    number      counts from 1
+    parent      the number of the run whose schedule was mutated; 0 for a random or composed schedule
+    how, lines  a description of how the schedule was made, and the faults as they were recorded
+    features    what the system did (see `behaviour.py`); `new` counts those that no earlier run had shown
+    at_s        seconds of searching until the run ended
+    broken      the types of its violations
+    nodes       node -> role; like `time_limit` (its seconds of faults), empty if it was not recorded
+    steps       the steps of a composed schedule
+    """
+
+    number: int
+    parent: int
+    how: str
+    lines: list[dict[str, Any]]
+    seed: int
+    features: list[str]
+    new: int
+    at_s: float
+    valid: bool | str | None = None
+    broken: list[str] = []
+    first_s: float | None = None
+    run: str = ""
+    nodes: dict[str, str] = {}
+    time_limit: float = 0.0
+    steps: list[Step] = []
+
+    def roles(self, planned: int) -> dict[str, str]:
+        """Return each node's role. If the run did not record them, assume `planned` nodes with the same role."""
+        return self.nodes or {f"n{number}": "node" for number in range(1, planned + 1)}
+
+
+class Corpus:
+    """All runs of a search so far, backed by a file."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.runs: list[SearchRun] = []
+        self.seen: Counter[str] = Counter()  # feature -> runs that showed it
+        self.mutation_counts: Counter[int] = Counter()  # run -> how often its schedule was varied
+        for run in read_rows(path, SearchRun):
+            self._index(run)
+
+    def _index(self, run: SearchRun) -> None:
+        self.runs.append(run)
+        self.seen.update(run.features)
+        self.mutation_counts[run.parent] += 1
+
+    def find_new(self, features: Sequence[str] | frozenset[str]) -> list[str]:
+        """Return the features that no run has shown yet."""
+        return sorted(feature for feature in features if feature not in self.seen)
+
+    def add(self, run: SearchRun) -> None:
+        """Store a finished run."""
+        add_row(self.path, run)
+        self._index(run)
+
+    def choose_parent(self, rng: Random) -> SearchRun | None:
+        """Choose a run whose schedule to mutate, favouring runs with rare features. Return None if no run has shown anything new."""
+        candidates = [run for run in self.runs if run.new and run.lines]
+        if not candidates:
+            return None
+        # A feature seen in n runs weighs 1/n², so rare ones dominate. Each mutation of a run lowers its weight, so that
+        # others get a turn.
+        weights = [sum(self.seen[feature] ** -2 for feature in run.features) / (1 + self.mutation_counts[run.number]) for run in candidates]
+        return rng.choices(candidates, weights)[0]
+
+    def score_traits(self) -> TraitScores:
+        """Return the score of each trait of a step, based on the runs so far."""
+        return TraitScores(((run.steps, run.features) for run in self.runs), self.seen)
+
+    def estimate_mutation_share(self) -> float:
+        """Return the share of mutation in the recent yield of mutated and composed schedules, in features seen only once per run."""
+
+        def yield_per_run(runs: Sequence[SearchRun]) -> float:
+            return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))
+
+        varied = yield_per_run([run for run in self.runs if run.parent][-YIELD_WINDOW:])
+        return varied / (varied + yield_per_run([run for run in self.runs if run.steps][-YIELD_WINDOW:]))
+
+    @property
+    def novelty_rate(self) -> float:
+        """The estimated probability that a feature of the next run is new (the Good-Turing estimate)."""
+        once = sum(count == 1 for count in self.seen.values())
+        return once / max(1, sum(self.seen.values()))
+
+    def group_by_anomaly(self) -> dict[str, list[SearchRun]]:
+        """Return the runs that showed each type of violation."""
+        found: dict[str, list[SearchRun]] = {}
+        for run in self.runs:
+            for kind in run.broken:
+                found.setdefault(kind, []).append(run)
+        return found

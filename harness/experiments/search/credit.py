@@ -1,0 +1,85 @@
+"""Credits the features of a run to the steps of its composed schedule, and predicts how much a similar step will find.
+
+A run has several faults, and usually one of them caused the new behaviour. Attributing features by time lets one run teach something about
+each fault. A step is described by traits: its move, its length, and how it follows the previous step. Each trait is scored over all steps
+that had it.
+
+Source: what a choice has shown only once estimates what it has not shown yet (Bubeck, Ernst and Garivier, Optimal discovery with
+probabilistic expert advice, 2013).
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.experiments.reductions import parse_schedule_time
+
+SCORE_FLOOR = 0.5  # keeps faults without visible effect in use: damage by a clock or power cut may show only in the verdict
+MATCH_TOLERANCE_S = 1.0  # a recorded fault matches a planned one if it began within this time
+MAX_FAILED_TRIES, FAILING_WEIGHT = 2, 0.02  # a trait that was tried this often and never injected gets this weight
+
+
+class Step(msgspec.Struct):
+    """One fault of a composed schedule, with times in seconds of the fault phase.
+
+    traits  its properties; the first is the name of its move
+    struck  whether it was actually injected
+    shown   the features credited to it, as indices into the run's features
+    """
+
+    fault: str
+    traits: list[str]
+    at_s: float
+    for_s: float
+    struck: bool = False
+    shown: list[int] = []
+
+
+def credit_steps(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], times: Sequence[float | None], echo_s: float) -> list[Step]:
+    """Return copies of the steps with `struck` and `shown` filled in from their run.
+
+    `lines` are the recorded faults. `times` says when each feature first appeared, or None for a feature of the whole run, which all
+    injected steps share. A feature is credited to the steps that were active then or at most `echo_s` before, or else to the last step
+    before it.
+    """
+    began = [(line["fault"], parse_schedule_time(line["at"])) for line in lines]
+    done = [
+        msgspec.structs.replace(step, shown=[], struck=any(of == step.fault and abs(at - step.at_s) < MATCH_TOLERANCE_S for of, at in began))
+        for step in steps
+    ]
+    for place, time in enumerate(times):
+        before = [step for step in done if step.struck and (time is None or step.at_s <= time)]
+        for step in [step for step in before if time is None or time <= step.at_s + step.for_s + echo_s] or before[-1:]:
+            step.shown.append(place)
+    return done
+
+
+class TraitScores:
+    """Scores how promising each trait is. `runs` yields each run's (steps, features); `seen` counts the runs with each feature."""
+
+    def __init__(self, runs: Iterable[tuple[Sequence[Step], Sequence[str]]], seen: Mapping[str, int]) -> None:
+        self.tries: Counter[str] = Counter()
+        self.injected: Counter[str] = Counter()
+        self.singletons: defaultdict[str, int] = defaultdict(int)
+        all_once = all_steps = 0
+        for steps, features in runs:
+            for step in steps:
+                once = sum(seen[features[place]] == 1 for place in step.shown)
+                all_once, all_steps = all_once + once, all_steps + 1
+                for trait in step.traits:
+                    self.tries[trait] += 1
+                    self.injected[trait] += step.struck
+                    self.singletons[trait] += once
+        self.mean_singletons = (all_once + 1) / (all_steps + 1)
+
+    def score(self, trait: str) -> float:
+        """Return the trait's weight: 1 if it yields as much as the average step or was never tried, and more if it yields more."""
+        tries = self.tries.get(trait, 0)
+        if tries >= MAX_FAILED_TRIES and not self.injected[trait]:
+            return FAILING_WEIGHT
+        # Features seen once per try, relative to the average step, smoothed by one imaginary average try.
+        return (SCORE_FLOOR + (self.singletons.get(trait, 0) / self.mean_singletons + 1) / (tries + 1)) / (SCORE_FLOOR + 1)

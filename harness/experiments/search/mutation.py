@@ -1,0 +1,155 @@
+"""Mutates schedules that led to new behaviour, since they are good starting points for finding more.
+
+The input is a recorded schedule, with absolute times and named nodes. The same random numbers give the same result. Each mutation operator
+changes the list of lines in place and returns a description, or "" if it does not apply.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from random import Random
+from typing import Any, NamedTuple
+
+from splitbrain.harness.experiments.reductions import parse_schedule_time
+from splitbrain.harness.core.util.formatting import format_count
+
+MAX_FAULTS = 12
+MIN_FAULT_S = 0.1
+PER_NODE_FAULTS = ("kill", "pause", "restart", "stop", "power", "clock", "partition")  # faults that can be applied to any single node
+Line = Mapping[str, Any]
+Roles = Mapping[str, str]
+
+
+class GeneratedSchedule(NamedTuple):
+    """A generated schedule, and a description of how it was made."""
+
+    lines: Sequence[Line]
+    how: str
+
+
+def mutate_schedule(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str] | Roles, limit_s: float, rng: Random) -> GeneratedSchedule:
+    """Apply one to four mutations to a schedule. Faults may be copied from `others`. If roles are given, permuting nodes preserves them."""
+    roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
+    lines, how = [dict(line) for line in parent], []
+    operators: list[Callable[[list[dict[str, Any]]], str]] = [
+        lambda now: _shift_time(now, limit_s, rng),
+        lambda now: _scale_duration(now, limit_s, rng),
+        lambda now: _change_nodes(now, roles, rng),
+        lambda now: _change_node_count(now, list(roles), rng),
+        lambda now: _add_follow_up(now, others, roles, rng),
+        lambda now: _align_faults(now, rng),
+        lambda now: _copy_from_other(now, others, rng),
+        lambda now: _drop_fault(now, rng),
+        lambda now: _repeat_fault(now, limit_s, rng),
+    ]
+    for _ in range(rng.choice((1, 2, 2, 3, 4))):
+        how.append(rng.choice(operators)(lines))
+    kept = sorted((line for line in lines if parse_schedule_time(line["at"]) < limit_s), key=lambda line: parse_schedule_time(line["at"]))
+    return GeneratedSchedule(kept[: max(MAX_FAULTS, len(parent))] or parent, ", ".join(word for word in how if word) or "the same again")
+
+
+def _format_ms(seconds: float) -> str:
+    return f"{round(seconds * 1000)}ms"
+
+
+def _shift_time(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
+    if not lines:
+        return ""
+    line = rng.choice(lines)
+    line["at"] = _format_ms(min(limit_s - MIN_FAULT_S, max(0.0, parse_schedule_time(line["at"]) + rng.gauss(0, limit_s / 8))))
+    return f"{line['fault']} at another time"
+
+
+def _scale_duration(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
+    candidates = [line for line in lines if "for" in line]
+    if not candidates:
+        return ""
+    line = rng.choice(candidates)
+    line["for"] = _format_ms(min(limit_s, max(MIN_FAULT_S, parse_schedule_time(line["for"]) * 4 ** rng.uniform(-1, 1))))
+    return f"{line['fault']} of another length"
+
+
+def _change_nodes(lines: list[dict[str, Any]], roles: Roles, rng: Random) -> str:
+    """Move a fault to other nodes, or to whichever node is the primary at that time."""
+    candidates = [line for line in lines if line.get("target")]
+    if not candidates:
+        return ""
+    line = rng.choice(candidates)
+    if rng.random() < 0.3 and line["fault"] in PER_NODE_FAULTS and "exact" not in line:
+        line["target"] = "primary-or-one"
+        if line.get("shape") == "custom":
+            del line["shape"], line["pairs"]
+        return f"{line['fault']} of the primary"
+    _permute_nodes(line, roles, rng)
+    return f"{line['fault']} of other nodes"
+
+
+def _permute_nodes(line: dict[str, Any], roles: Roles, rng: Random) -> None:
+    """Permute the nodes of a fault randomly, within each role."""
+    other: dict[str, str] = {}
+    for role in dict.fromkeys(roles.values()):
+        nodes = [node for node in roles if roles[node] == role]
+        other.update(zip(nodes, rng.sample(nodes, len(nodes)), strict=True))
+    other |= {f"clients of {a}": f"clients of {b}" for a, b in other.items()}
+    if "exact" in line:
+        line["exact"] = {other.get(node, node): acts for node, acts in line["exact"].items()}
+    target = line.get("target", "")
+    line["target"] = other.get(target, target) if isinstance(target, str) else [other.get(node, node) for node in target]
+    if "pairs" in line:
+        line["pairs"] = [[other.get(name, name) for name in pair] for pair in line["pairs"]]
+
+
+def _change_node_count(lines: list[dict[str, Any]], nodes: Sequence[str], rng: Random) -> str:
+    """Apply a fault to a random number of random nodes."""
+    candidates = [line for line in lines if line["fault"] in PER_NODE_FAULTS and "pairs" not in line and "exact" not in line]
+    if not candidates:
+        return ""
+    line = rng.choice(candidates)
+    most = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
+    line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, most)))
+    return f"{line['fault']} of {format_count(len(line['target']), 'node')}"
+
+
+def _add_follow_up(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], roles: Roles, rng: Random) -> str:
+    """Add a fault on random nodes just when another ends, before the system has recovered from that one."""
+    candidates = [line for other in (lines, *others) for line in other]
+    if not lines:
+        return ""
+    before, line = rng.choice(lines), dict(rng.choice(candidates))
+    line["at"] = _format_ms(max(0.0, parse_schedule_time(before["at"]) + parse_schedule_time(before.get("for", 0)) + rng.gauss(0, 0.2)))
+    _permute_nodes(line, roles, rng)
+    lines.append(line)
+    return f"{line['fault']} after {before['fault']}"
+
+
+def _align_faults(lines: list[dict[str, Any]], rng: Random) -> str:
+    """Move a fault so that it begins when another begins or ends. Many bugs need such a coincidence."""
+    if len(lines) < 2:
+        return ""
+    one, other = rng.sample(lines, 2)
+    moment = parse_schedule_time(other["at"]) + rng.choice((0.0, parse_schedule_time(other.get("for", 0))))
+    one["at"] = _format_ms(max(0.0, moment + rng.gauss(0, 0.2)))
+    return f"{one['fault']} meets {other['fault']}"
+
+
+def _copy_from_other(lines: list[dict[str, Any]], others: Sequence[Sequence[Line]], rng: Random) -> str:
+    candidates = [line for other in others for line in other]
+    if not candidates:
+        return ""
+    lines.append(dict(rng.choice(candidates)))
+    return f"{lines[-1]['fault']} too"
+
+
+def _drop_fault(lines: list[dict[str, Any]], rng: Random) -> str:
+    if len(lines) < 2:
+        return ""
+    return f"no {lines.pop(rng.randrange(len(lines)))['fault']}"
+
+
+def _repeat_fault(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> str:
+    if not lines:
+        return ""
+    line = dict(rng.choice(lines))
+    line["at"] = _format_ms(min(limit_s - MIN_FAULT_S, parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) + rng.uniform(0.1, 1.5)))
+    lines.append(line)
+    return f"{line['fault']} again"

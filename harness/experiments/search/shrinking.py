@@ -1,0 +1,96 @@
+"""Shrinks each anomaly that a search has found to a case that a person can read and repeat, using `shrink_run.py`.
+
+In the search folder, ANOMALY.toml holds the faults, ANOMALY-plan.toml the plan, and shrunk.jsonl how often the anomaly reproduced.
+Shrinking that ran out of time resumes from these files.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.experiments.result_rows import add_row, read_rows
+from splitbrain.harness.experiments.shrink_run import RunShrinker, write_case
+from splitbrain.harness.experiments.reductions import ShrinkCase, simplify_line
+from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
+from splitbrain.harness.experiments.search.loop import SearchSettings
+from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.toml_file import load_toml
+
+BASELINE_RUNS = 3  # runs that measure how often the original reproduces the anomaly
+SHRUNK_FIELDS = ("nodes", "rate", "concurrency", "time_limit", "healthy", "seed")  # plan fields in which a case differs from its search
+
+
+class ShrinkProgress(msgspec.Struct):
+    """The smallest case so far reproduced an anomaly in `shown` of `tried` runs. `run` is the search run that it came from."""
+
+    anomaly: str
+    run: int
+    shown: int
+    tried: int
+    finished: bool
+
+
+def read_shrink_progress(folder: Path) -> dict[str, ShrinkProgress]:
+    """Return the latest shrinking result for each anomaly."""
+    return {row.anomaly: row for row in read_rows(folder / "shrunk.jsonl", ShrinkProgress)}
+
+
+def get_case_paths(folder: Path, anomaly: str) -> tuple[Path, Path]:
+    """Return the paths of the plan and the schedule of an anomaly's smallest case."""
+    return folder / f"{anomaly}-plan.toml", folder / f"{anomaly}.toml"
+
+
+def find_pending_shrinks(book: Corpus, folder: Path) -> dict[str, SearchRun]:
+    """Return the run to shrink for each anomaly that still needs it. If one did not reproduce, a later run that showed it is tried."""
+    known, found = read_shrink_progress(folder), {}
+    for kind, runs in book.group_by_anomaly().items():
+        row = known.get(kind)
+        if row is None:
+            if not get_case_paths(folder, kind)[1].exists():
+                found[kind] = runs[0]
+        elif (not row.finished) if row.shown else runs[-1].number != row.run:
+            found[kind] = runs[-1]
+    return found
+
+
+def shrink_all(book: Corpus, search: SearchSettings, until: float, say: Callable[[str], None]) -> None:
+    """Shrink all pending anomalies, each with an equal share of the remaining time."""
+    todo = find_pending_shrinks(book, search.folder)
+    for at, (kind, run) in enumerate(todo.items()):
+        if (left := until - time.monotonic()) <= 0:
+            return
+        say(f"{kind}: what is needed for it?")
+        limit = time.monotonic() + left / (len(todo) - at)
+        shrinking = RunShrinker(kind, search.folder / "runs", search.jobs, limit, lambda line: say(f"  {line}"))
+        case = _load_case(search, kind, run)
+        try:
+            rate = shrinking.measure_baseline(case, BASELINE_RUNS).rate
+        except SetupError as error:
+            say(f"  {error.seen}")
+            add_row(search.folder / "shrunk.jsonl", ShrinkProgress(kind, run.number, 0, 0, True))
+            continue
+        if rate.shown:
+            case = shrinking.minimize(case, make_target(case.plan).min_nodes)
+            write_case(case if shrinking.is_out_of_time else shrinking.confirm(case)[0], *get_case_paths(search.folder, kind))
+            rate = shrinking.best_rate
+        else:
+            say("  it did not show again")
+        add_row(search.folder / "shrunk.jsonl", ShrinkProgress(kind, run.number, *rate, not shrinking.is_out_of_time))
+
+
+def _load_case(search: SearchSettings, kind: str, run: SearchRun) -> ShrinkCase:
+    """Return the case from an earlier, unfinished shrinking, or else the run itself."""
+    plan, schedule = get_case_paths(search.folder, kind)
+    if plan.is_file() and schedule.is_file():
+        # Take only the fields that shrinking changes. Passwords and code must come from the plan of the search.
+        stored = read_plan(plan, locate=False)
+        smaller = {name: getattr(stored, name) for name in SHRUNK_FIELDS}
+        return ShrinkCase(msgspec.structs.replace(search.plan, **smaller), load_toml(schedule).get("line", []))
+    lines = [simplify_line(line, list(run.roles(search.plan.nodes))) for line in run.lines]
+    return ShrinkCase(search.plan, lines).with_changes(seed=run.seed, time_limit=run.time_limit or search.plan.time_limit)

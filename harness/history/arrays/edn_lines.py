@@ -1,0 +1,44 @@
+"""Reads a large EDN file with one operation per line into objects, whatever their values.
+
+This serves histories that cannot be read as arrays, and conversions, which need every op as an object. Most lines are translated to JSON by
+a kernel and decoded by msgspec; the rest are parsed one by one. That is sound because each line must be one complete value. Any other file
+is left to the full parser, which also reports the errors.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.jepsen.edn import EdnError
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.raw_ops import LOOSE_DECODER, RawOp, has_standard_names, to_raw_op
+from splitbrain.harness.history.arrays.pieces import count_lines, reserve_array
+
+
+def read_edn_lines(data: bytes) -> list[RawOp] | None:
+    """Return the operations, or None if a line is neither blank nor one operation, or a string equals a keyword (apart.py)."""
+    import numpy as np
+
+    try:
+        from splitbrain.harness.compiled.kernels import announce_compilation
+        from splitbrain.harness.history.arrays.edn_to_json_kernels import rewrite_edn_as_json
+    except RuntimeError:  # no writable folder for compiled code
+        return None
+    announce_compilation(rewrite_edn_as_json, "reading a large history in EDN")
+    out, untranslated = reserve_array(2 * len(data) + 2, "u1"), np.empty((count_lines(data, 0), 3), np.int64)
+    size, others = rewrite_edn_as_json(np.frombuffer(data, np.uint8), out, untranslated)
+    raws: list[RawOp] = []
+    try:
+        translated, taken = LOOSE_DECODER.decode_lines(out[:size].data), 0
+        # Merge the untranslated lines back in at their places.
+        for before, begin, end in untranslated[:others].tolist():
+            raws += translated[taken:before]
+            taken = before
+            if line := data[begin:end].strip():
+                (fields,) = parse_edn_values(line if line.endswith(b"}") else b"")  # a trailing `#_` would discard the next line
+                raws.append(to_raw_op(fields))
+        (first,) = parse_edn_values(data[: data.find(b"\n") + 1 or None])
+    except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):
+        return None
+    return raws + translated[taken:] if has_standard_names(first) and quote_ambiguous_strings(data) is data else None

@@ -1,0 +1,108 @@
+"""Kernels that skip over an EDN value which is not stored in an array: an error, or a field that Splitbrain does not read.
+
+Jepsen's clients put anything into `:error` and `:exception`, and one such line must not force a large file through the slow reader. So the
+value is validated and skipped. For example, at `{:cause [1 "x"]}, :f ...` the kernel returns the position of the comma.
+
+Invariant: this accepts less than edn.py does, never more. It rejects comments, characters and metadata. Map keys must be keywords, plain
+strings or integers, and no two may have the same letters, since they would be the same JSON key.
+
+`d` and `at` follow the conventions in scan.py.
+"""
+
+from __future__ import annotations
+
+import numpy as np
+
+from splitbrain.harness.compiled.kernels import njit
+from splitbrain.harness.history.arrays.scan import BLANK, BRACE, BRACE_END, CLOSE, COLON, COMMA, OPEN, QUOTE, byte_at, integer_at, plain_string_end, json_string_end
+
+HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
+MAX_DEPTH, MAX_KEYS, MAX_ATOM_BYTES = 60, 256, 300  # MAX_KEYS counts the keys of all open maps together
+CLOSER, ITEMS, FIRST_KEY = range(3)  # the columns of `forms` in `_form_end`
+_IS_TAG_BYTE = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
+_IS_ATOM_BYTE = np.array([_IS_TAG_BYTE[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
+_IS_DELIMITER = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
+    """Return the position after a word of the bytes that the table `letters` allows, or -1. A delimiter must follow it."""
+    begin = at
+    while at < len(d) and letters[d[at]]:
+        at += 1
+    return at if begin < at < len(d) and at - begin <= MAX_ATOM_BYTES and _IS_DELIMITER[d[at]] else -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-def]
+    """Return whether d[begin:end] is an allowed map key whose hash is not in keys[first:count]. If so, store it at `count`.
+
+    A hash collision only rejects the line, which is safe.
+    """
+    if d[begin] == QUOTE and plain_string_end(d, begin) == end:
+        begin, end = begin + 1, end - 1
+    elif d[begin] == COLON:
+        begin += 1
+    elif integer_at(d, begin)[0] != end:
+        return False
+    hashed = np.int64(0)
+    for j in range(begin, end):
+        hashed = (hashed * 131 + np.int64(d[j])) & ((1 << 55) - 1)
+    for j in range(first, count):
+        if keys[j] == hashed:
+            return False
+    if count < len(keys):
+        keys[count] = hashed
+    return count < len(keys)
+
+
+@njit(cache=True, nogil=True, _nrt=False, inline="never")
+def edn_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after an EDN value on one line, or -1."""
+    if at < 0 or at >= len(d):
+        return -1
+    if d[at] == QUOTE:
+        return json_string_end(d, at)
+    return _word_end(d, at, _IS_ATOM_BYTE) if _IS_ATOM_BYTE[d[at]] else _form_end(d, at)
+
+
+@njit(cache=True, nogil=True, _nrt=True)
+def _form_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after a collection or tagged value, or -1."""
+    # `forms` is the stack of open collections: the byte that closes each, its items so far (-1 unless it is a map), and
+    # where its keys begin in `keys`. keys[:count] holds the hashed keys of all open maps.
+    forms, keys = np.empty((MAX_DEPTH, 3), np.int64), np.empty(MAX_KEYS, np.int64)
+    depth = count = 0
+    while 0 <= at < len(d):
+        begin, byte = at, d[at]
+        is_key = depth > 0 and forms[depth - 1, ITEMS] >= 0 and forms[depth - 1, ITEMS] % 2 == 0
+        if byte in (BLANK, COMMA):
+            at += 1
+            continue
+        if depth > 0 and byte == forms[depth - 1, CLOSER]:
+            # A map may close only where a key is expected.
+            if forms[depth - 1, ITEMS] >= 0 and not is_key:
+                return -1
+            at, depth = at + 1, depth - 1
+            count = forms[depth, FIRST_KEY]
+        elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
+            at = _word_end(d, at + 1, _IS_TAG_BYTE)
+            continue
+        elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(d, at + 1, BRACE) >= 0):
+            if is_key or depth == MAX_DEPTH:
+                return -1
+            forms[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END
+            forms[depth, ITEMS], forms[depth, FIRST_KEY] = 0 if byte == BRACE else -1, count
+            at, depth = at + (2 if byte == HASH else 1), depth + 1
+            continue
+        else:
+            at = json_string_end(d, at) if byte == QUOTE else _word_end(d, at, _IS_ATOM_BYTE)
+            if at < 0 or (is_key and not _is_new_key(d, begin, at, keys, forms[depth - 1, FIRST_KEY], count)):
+                return -1
+            count += is_key
+        # A value is complete: it is the whole result, or one more item of the enclosing form.
+        if depth == 0:
+            return at
+        if forms[depth - 1, ITEMS] >= 0:
+            forms[depth - 1, ITEMS] += 1
+    return -1

@@ -1,0 +1,107 @@
+"""Decodes single lines of a history that was read as arrays: the clients' on demand, and the nemesis's at once.
+
+Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops should equal those
+that the general reader gives (raw.py). Where that cannot be ensured for the nemesis's lines, the functions return None and the general
+reader takes the file. A client's line is decoded by itself, so a completion inherits nothing from its invocation.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.raw_ops import LOOSE_DECODER, SECOND, STRICT_DECODER, TYPES, RawOp, is_nemesis, has_standard_names, convert_raw_ops, get_keyed_value
+from splitbrain.harness.core.op import INVOKE, Op
+
+if TYPE_CHECKING:
+    from numpy.typing import NDArray
+
+OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # clocks: lines have an index and ns; ns or no time; seconds
+RECORD_PREFIX = b"#jepsen.history.Op{"  # since 2022 Jepsen writes operations as records
+MIN_LINES_TO_REWRITE = 50  # from this many EDN lines on, rewriting them as JSON is faster
+_DECODE_ERRORS = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
+
+
+def decode_client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
+    """Decode lines that a kernel has accepted. `places` are their positions in the history."""
+    raws = _decode_edn_lines(lines) if edn else map(LOOSE_DECODER.decode, lines)
+    return [
+        Op(at, _to_nanoseconds(raw, clock), raw.process, raw.type, raw.f, get_keyed_value(raw), raw.error, raw.node, _make_ext(raw))
+        for raw, at in zip(raws, places, strict=True)
+    ]
+
+
+def _make_ext(raw: RawOp) -> dict[str, Any] | None:
+    """Return the op's `ext`. `final?` is the only such field that the kernels accept."""
+    return None if raw.final is None else {"final?": raw.final}
+
+
+def _decode_edn_lines(lines: Sequence[bytes]) -> list[RawOp]:
+    text = b"\n".join(line.rstrip() for line in lines).replace(RECORD_PREFIX, b"{")
+    if len(lines) >= MIN_LINES_TO_REWRITE and (rewritten := rewrite_as_json(text)) is not None:
+        with suppress(msgspec.DecodeError):
+            return LOOSE_DECODER.decode_lines(rewritten)
+    return [msgspec.convert(form, RawOp, strict=False) for form in parse_edn_values(text)]
+
+
+def _to_nanoseconds(raw: RawOp, clock: str) -> int:
+    assert not isinstance(raw.time, str), "no compiled reader accepts dates"
+    time = (raw.time or 0) * (SECOND if clock == SECONDS else 1)
+    return int(time) if abs(time) < 1 << 63 else 0
+
+
+def decode_nemesis_raws(lines: Iterable[bytes], *, edn: bool, ours: bool) -> list[RawOp] | None:
+    """Decode the lines; return None unless each is one operation of a nemesis. `ours` means that the file has our header."""
+    try:
+        raws = [_decode_own_line(line) if ours else _decode_line(line, edn) for line in lines]
+    except _DECODE_ERRORS:
+        return None
+    return raws if all(is_nemesis(raw.process) and raw.type in TYPES and not isinstance(raw.time, str) for raw in raws) else None
+
+
+def _decode_own_line(line: bytes) -> RawOp:
+    op = STRICT_DECODER.decode(line)
+    return RawOp(op.type, op.f, op.value, op.process, op.index, op.time, op.error, op.node, op.ext)
+
+
+def _decode_line(line: bytes, edn: bool) -> RawOp:
+    """Decode one line. Raise one of _DECODE_ERRORS if the general reader must do it."""
+    (fields,) = parse_edn_values(line) if edn else [msgspec.json.decode(line)]
+    if not isinstance(fields, dict) or not has_standard_names(fields):
+        raise ValueError("the general reader knows more spellings")
+    return msgspec.convert(fields, RawOp, strict=False)
+
+
+def convert_nemesis_ops(raws: Sequence[RawOp], places: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
+    """Return the ops by position, or None if the general reader may reject them. In our own files nothing is filled in."""
+    try:
+        ops = convert_raw_ops(Path(), raws, 0)
+    except HistoryError:
+        return None
+    for op, raw, at in zip(ops, raws, places, strict=True):
+        op.index, op.time = at, _to_nanoseconds(raw, clock)
+        if ours:
+            op.value = raw.value
+    return dict(zip(places, ops, strict=True))
+
+
+def count_error_texts(data: bytes, errors: NDArray[Any], types: Iterable[str], *, edn: bool) -> Counter[tuple[str, str]]:
+    """Count the clients' completions by (type, error text).
+
+    `errors` has the rows (ignored, begin, end in `data`), and `types` the type of each one's op.
+    """
+    texts = Counter((type_, data[begin:end]) for type_, (_, begin, end) in zip(types, errors.tolist(), strict=True))
+    counts: Counter[tuple[str, str]] = Counter()
+    for (type_, text), count in texts.items():
+        error = parse_edn_values(text)[0] if edn else msgspec.json.decode(text)
+        if type_ != INVOKE and error is not None:
+            counts[type_, str(error)] += count
+    return counts

@@ -1,0 +1,89 @@
+"""The outline of a history as arrays: which process did what, where, when and with which outcome, but without the values.
+
+Counts, coverage and plots look at every operation of a run, and ten minutes at full rate produce millions. On the outline these are numpy
+expressions: `outline.of_clients(OK) & outline.named("read")` is the mask of successful reads.
+
+Invariant: entry i of every array describes op i, so a mask selects ops (`History.where`). The outline is the same whether it is built here
+from objects or parsed from a long run's file by run_lines.py.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+
+KINDS = {INVOKE: 0, OK: 1, FAIL: 2, INFO: 3}
+Mask = NDArray[np.bool_]
+
+
+class Outline(NamedTuple):
+    """Parallel arrays with one entry per op, in order.
+
+    kind     the op's type, coded as in KINDS
+    process  the client's number; -1 for the nemesis
+    time     ns since the start of the run
+    f, node  indexes into `names`; an op without a node has the name ""
+    erred    whether the op has an error
+    """
+
+    kind: NDArray[np.int8]
+    process: NDArray[np.int64]
+    time: NDArray[np.int64]
+    f: NDArray[np.int32]
+    node: NDArray[np.int32]
+    erred: Mask
+    names: list[str]
+
+    def of_clients(self, type_: str) -> Mask:
+        """Return the mask of the clients' ops of this type."""
+        found: Mask = (self.kind == KINDS[type_]) & (self.process >= 0)
+        return found
+
+    def named(self, f: str) -> Mask:
+        """Return the mask of the ops with this f."""
+        found: Mask = self.f == (self.names.index(f) if f in self.names else -1)
+        return found
+
+    def counted(self, numbers: NDArray[np.int32]) -> dict[str, int]:
+        """Count how often each name occurs in a selection of `f` or `node`, sorted by name."""
+        return dict(sorted((self.names[number], count) for number, count in enumerate(np.bincount(numbers).tolist()) if count))
+
+    def calls(self) -> tuple[NDArray[np.int64], NDArray[np.int64]]:
+        """Return the positions of the clients' invocations, and of each one's completion (-1 if it is pending).
+
+        Raise HistoryError if the invocations and completions of a process do not alternate.
+        """
+        # A stable sort by process puts each completion right after its invocation. For example, the processes [0, 1, 1, 0]
+        # give the order [0, 3, 1, 2], and so the pairs (0, 3) and (1, 2).
+        small = self.process.astype(np.int16) if self.process.max(initial=0) < 1 << 15 else self.process  # numpy radix-sorts int16
+        order = np.argsort(small, kind="stable")[np.count_nonzero(small < 0) :]  # the nemesis sorts first and is dropped
+        process, invokes = small[order], self.kind[order] == KINDS[INVOKE]
+        follows = np.zeros(len(order), np.bool_)  # whether the previous entry is an invocation by the same process
+        follows[1:] = invokes[:-1] & (process[1:] == process[:-1])
+        # A completion must follow such an invocation, and an invocation must not.
+        if (wrong := follows == invokes).any():
+            raise HistoryError(f"op {order[wrong].min()}: the invocations and completions of its process do not alternate")
+        done = np.full(len(self.kind), -1, np.int64)
+        done[order[:-1][follows[1:]]] = order[follows]
+        call = np.flatnonzero(self.of_clients(INVOKE))
+        return call, done[call]
+
+
+def build_outline(ops: Sequence[Op]) -> Outline:
+    """Return the outline of ops that are already objects."""
+    names: dict[str, int] = {}
+    return Outline(
+        np.array([KINDS[op.type] for op in ops], np.int8),
+        np.array([op.process if isinstance(op.process, int) else -1 for op in ops], np.int64),
+        np.array([op.time for op in ops], np.int64),
+        np.array([names.setdefault(op.f, len(names)) for op in ops], np.int32),
+        np.array([names.setdefault(op.node or "", len(names)) for op in ops], np.int32),
+        np.array([op.error is not None for op in ops], np.bool_),
+        list(names),
+    )

@@ -1,0 +1,85 @@
+"""Reads a long run of Splitbrain's own as an outline; ops become objects only on demand.
+
+As objects, the operations of ten minutes at full rate take a minute to read and ten times the memory of their file. Lines that the kernel
+(run_kernels.py) does not accept are decoded by Python. They must be the nemesis's; otherwise the general reader takes the file.
+"""
+
+from __future__ import annotations
+
+from itertools import accumulate, pairwise
+from typing import Any
+
+import msgspec
+import numpy as np
+from numpy.typing import NDArray
+
+from splitbrain.harness.compiled.parallel import run_in_threads
+from splitbrain.harness.history.raw_ops import STRICT_DECODER, is_nemesis
+from splitbrain.harness.history.arrays.outline import KINDS, Outline
+from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
+from splitbrain.harness.core.op import Op
+
+MIN_CACHED_LINE_BYTES = 1 << 20  # longer lines, such as the read of a large set, are decoded only once
+
+
+class RunLines:
+    """The lines of a run with their outline.
+
+    value  for each line: its integer value, or `NOTHING` or `OTHER` of run_kernels.py
+    line   where each line starts in `data`; one more entry for the end
+    """
+
+    def __init__(self, data: bytes, outline: Outline, value: NDArray[np.int64], line: NDArray[np.int64]) -> None:
+        self.data, self.outline, self.value, self.line = data, outline, value, line
+        self.kind, self.process = outline.kind, outline.process
+        self._cache: dict[int, Op] = {}
+
+    def text(self, at: int) -> bytes:
+        """Return the line at this position."""
+        return self.data[self.line[at] : self.line[at + 1]]
+
+    def ops(self, numbers: NDArray[np.int64]) -> list[Op]:
+        """Decode the ops at these positions."""
+        return [self._cache.get(at) or self._decode(at) for at in numbers.tolist()]
+
+    def _decode(self, at: int) -> Op:
+        text = self.text(at)
+        op: Op = STRICT_DECODER.decode(text)
+        if len(text) > MIN_CACHED_LINE_BYTES:
+            self._cache[at] = op
+        return op
+
+
+def read_run_lines(data: bytes, begin: int) -> RunLines | None:
+    """Parse the lines from `begin` on; return None if a client's line is unusual. This takes 42 bytes of memory per line."""
+    if data[-1:] != b"\n" or begin == len(data):
+        return None
+    try:
+        from splitbrain.harness.compiled.kernels import announce_compilation
+        from splitbrain.harness.history.arrays.run_kernels import UNPARSED, NON_INTEGER, parse_run_lines
+    except RuntimeError:  # no writable folder for compiled code
+        return None
+    announce_compilation(parse_run_lines, "reading a long run")
+    bounds = split_into_pieces(data, begin)
+    first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
+    parts = [slice(*pair) for pair in pairwise(first_lines)]
+    columns: list[Any] = [np.empty(first_lines[-1], dtype) for dtype in ("i1", "i8", "i8", "i4", "i4", "?", "i8")]
+    kind, process, time, f, node, erred, value = columns
+    line, text = np.full(first_lines[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
+    found = run_in_threads(lambda n: parse_run_lines(text, bounds[n], first_lines[n], *(column[parts[n]] for column in (*columns, line))), len(parts))
+    # Each piece has numbered its names independently. Translate them to one numbering.
+    names: dict[str, int] = {}
+    for part, (starts, ends) in zip(parts, found, strict=True):
+        piece_names = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]
+        numbers = np.array([names.setdefault(name, len(names)) for name in piece_names], np.int32)
+        f[part], node[part] = numbers[f[part]], numbers[node[part]]
+    for at in np.flatnonzero(kind == UNPARSED):
+        try:
+            op = STRICT_DECODER.decode(data[line[at] : line[at + 1]])
+            kind[at], process[at], time[at], erred[at], value[at] = KINDS[op.type], -1, op.time, op.error is not None, NON_INTEGER
+        except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, KeyError, OverflowError):
+            return None
+        if not is_nemesis(op.process) or op.index != at:
+            return None
+        f[at], node[at] = (names.setdefault(name, len(names)) for name in (op.f, op.node or ""))
+    return RunLines(data, Outline(kind, process, time, f, node, erred, list(names)), value, line)

@@ -1,0 +1,202 @@
+"""The scanning kernels that all array readers share: literals, integers, strings, and interning of texts.
+
+Conventions of all parsing kernels: `d` is the text as a uint8 array, and `at` a position in it. A scanner returns the position after what
+it matched, or -1. Bytes are compared by their ASCII codes, and `| 32` lower-cases a letter.
+
+Invariant: the public scanners never read outside `d`, and return -1 when given -1. So they can be chained like parser combinators, with one
+test at the end. For example, on the text `[12]`:
+
+    at, number = integer_at(d, byte_at(d, 0, OPEN))    # (3, 12)
+    at = byte_at(d, at, CLOSE)                         # 4; -1 if any step failed
+
+Strings are not copied but interned (`intern_text`): each distinct text gets a number, and is remembered by its place in `d`.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+import numpy as np
+
+from splitbrain.harness.compiled.kernels import njit
+
+QUOTE, COMMA, MINUS, ZERO, NINE, BACKSLASH, OPEN, CLOSE, BRACE, BRACE_END, NEWLINE = (ord(c) for c in '",-09\\[]{}\n')
+BLANK, COLON, LETTER_U, RETURN = (ord(c) for c in " :u\r")
+ESCAPES = np.frombuffer(b'"\\/bfnrt', np.uint8)
+
+
+def as_bytes(text: str) -> Any:
+    """Return ASCII text as a uint8 array, for use as a constant in kernels."""
+    return np.frombuffer(text.encode(), np.uint8)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def literal_at(d, at, literal):  # type: ignore[no-untyped-def]
+    """Return the position after `literal`, or -1 if it is not at `at`."""
+    if at < 0 or at + len(literal) > len(d):
+        return -1
+    for j in range(len(literal)):
+        if d[np.uint64(at + j)] != literal[j]:
+            return -1
+    return at + len(literal)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def integer_at(d, at):  # type: ignore[no-untyped-def]
+    """Parse an integer of at most 18 digits, which fits an int64. Return (the position after it, its value), or (-1, 0)."""
+    if at < 0 or at >= len(d):
+        return -1, 0
+    negative = d[at] == MINUS
+    if negative:
+        at += 1
+    start = at
+    number = np.int64(0)
+    while at < len(d) and ZERO <= d[np.uint64(at)] <= NINE:  # an unsigned index avoids numba's test for negative ones
+        if at - start == 18:
+            return -1, 0
+        number = number * 10 + (np.int64(d[np.uint64(at)]) - ZERO)
+        at += 1
+    # Rejecting leading zeros and -0 gives each integer one spelling, so equal texts mean equal values.
+    if at == start or (d[start] == ZERO and (at - start > 1 or negative)):
+        return -1, 0
+    return at, (-number if negative else number)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def plain_string_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after a quoted string of printable ASCII without escapes, or -1."""
+    if at < 0 or at >= len(d) or d[at] != QUOTE:
+        return -1
+    at += 1
+    while at < len(d) and 32 <= d[at] < 127 and d[at] != BACKSLASH:
+        if d[at] == QUOTE:
+            return at + 1
+        at += 1
+    return -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def skip_spaces(d, at):  # type: ignore[no-untyped-def]
+    """Return the position of the next byte that is not a space. -1 stays -1."""
+    while 0 <= at < len(d) and d[at] == BLANK:
+        at += 1
+    return at
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def byte_at(d, at, byte):  # type: ignore[no-untyped-def]
+    """Return the position after `byte`, or -1 if it is not at `at`."""
+    return at + 1 if 0 <= at < len(d) and d[at] == byte else -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def line_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after the end of the line or text, or -1 if anything but spaces comes before it."""
+    at = skip_spaces(d, at)
+    if 0 <= at < len(d) and d[at] == RETURN:
+        at += 1
+    return at if at == len(d) else byte_at(d, at, NEWLINE)
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _utf8_character_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after a multi-byte UTF-8 character, or -1 if it is invalid."""
+    first = d[at]
+    more = 1 if 0xC2 <= first < 0xE0 else 2 if 0xE0 <= first < 0xF0 else 3 if 0xF0 <= first < 0xF5 else 0
+    if more == 0 or at + more >= len(d):
+        return -1
+    # The second byte rules out overlong encodings, surrogates, and code points above U+10FFFF.
+    second = d[at + 1]
+    if (first == 0xE0 and second < 0xA0) or (first == 0xED and second > 0x9F) or (first == 0xF0 and second < 0x90):
+        return -1
+    if first == 0xF4 and second > 0x8F:
+        return -1
+    for j in range(at + 1, at + 1 + more):
+        if not 0x80 <= d[j] < 0xC0:
+            return -1
+    return at + 1 + more
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def _escape_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after the escape whose backslash is before `at`, or -1. Surrogates are left to the general reader."""
+    if at >= len(d):
+        return -1
+    if d[at] == LETTER_U:
+        if at + 4 >= len(d) or (d[at + 1] | 32) == 100:  # the first hex digit is d, as in all surrogates
+            return -1
+        for j in range(at + 1, at + 5):
+            if not (ZERO <= d[j] <= NINE or 97 <= (d[j] | 32) <= 102):
+                return -1
+        return at + 5
+    for letter in ESCAPES:
+        if d[at] == letter:
+            return at + 1
+    return -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def json_string_end(d, at):  # type: ignore[no-untyped-def]
+    """Return the position after any JSON string, or -1."""
+    if at < 0 or at >= len(d) or d[at] != QUOTE:
+        return -1
+    at += 1
+    while 0 <= at < len(d) and d[at] >= BLANK:
+        if d[at] == QUOTE:
+            return at + 1
+        if d[at] == BACKSLASH:
+            at = _escape_end(d, at + 1)
+        elif d[at] >= 128:
+            at = _utf8_character_end(d, at)
+        else:
+            at += 1
+    return -1
+
+
+@njit(cache=True, nogil=True, _nrt=False)
+def intern_text(d, begin, end, table, starts, ends, count):  # type: ignore[no-untyped-def]
+    """Return the number of the text d[begin:end]. A new text is stored under the number `count`, which the caller then increments.
+
+    Text i is d[starts[i]:ends[i]]. `table` is a hash table of these numbers with linear probing, in which -1 marks a free slot. Its size
+    must be a power of two, and the caller must keep it from filling up.
+    """
+    hashed = np.uint64(14695981039346656037)  # 64-bit FNV-1a
+    for j in range(begin, end):
+        hashed = (hashed ^ np.uint64(d[np.uint64(j)])) * np.uint64(1099511628211)
+    mask = len(table) - 1
+    slot = np.int64((hashed ^ (hashed >> np.uint64(32))) & np.uint64(mask))
+    while table[slot] >= 0:
+        known = table[slot]
+        if ends[known] - starts[known] == end - begin:
+            same = True
+            for j in range(end - begin):
+                if d[np.uint64(begin + j)] != d[np.uint64(starts[known] + j)]:
+                    same = False
+                    break
+            if same:
+                return known
+        slot = (slot + 1) & mask
+    table[slot] = count
+    starts[count], ends[count] = begin, end
+    return count
+
+
+@njit(cache=True, nogil=True)
+def merge_interned_texts(d, starts, ends, more_starts, more_ends):  # type: ignore[no-untyped-def]
+    """Append to the distinct texts (starts, ends) those of a second list that are new.
+
+    Return the merged (starts, ends), and for each text of the second list its number in the merged one. For example, merging [a, b] with
+    [c, a] gives [a, b, c] and the numbers [2, 0].
+    """
+    count, total = len(starts), len(starts) + len(more_starts)
+    size = 16
+    while size < 2 * total:
+        size *= 2
+    table = np.full(size, -1, np.int64)
+    begins, stops, number = np.empty(total + 1, np.int64), np.empty(total + 1, np.int64), np.empty(len(more_starts), np.int64)
+    for at in range(count):
+        intern_text(d, starts[at], ends[at], table, begins, stops, at)
+    for at in range(len(more_starts)):
+        number[at] = intern_text(d, more_starts[at], more_ends[at], table, begins, stops, count)
+        count += number[at] == count
+    return begins[:count].copy(), stops[:count].copy(), number

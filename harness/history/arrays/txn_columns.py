@@ -1,0 +1,190 @@
+"""Reads a large history of transactions, on lists or registers, from JSON lines or Elle's EDN straight into arrays.
+
+Creating a million transactions as Python objects takes a minute; as arrays they take a second. The pieces of the text are parsed in
+parallel (txn_parts.py, txn_kernels.py), and then invocations are paired with completions. The arrays have four levels: lines, transactions,
+micro-ops and list elements. Each refers to the next by index or range. For example:
+
+    line 0  invoke [["append",1,5],["r",1,null]]     transactions  call [0]  ret [1]  outcome [1]  first [0]  size [2]
+    line 1  ok     [["append",1,5],["r",1,[4,5]]]    micro-ops     f [1, 0]  key [0, 0]  value [5, NULL]  length [-2, 2]
+                                                     elements      [4, 5]
+
+Invariant: the arrays describe the same history that the general reader would return. The nemesis's lines are decoded by Python. With
+any other line outside the kernel's grammar the file gets no columns; nothing is repaired or guessed here.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.history.arrays.columns import NULL, STRING, TXN_PATTERN, TYPES, decode_nemesis_lines
+from splitbrain.harness.history.raw_ops import STRICT_DECODER
+from splitbrain.harness.history.arrays.line_decoding import OURS, decode_client_ops, count_error_texts
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
+from splitbrain.harness.core.op import Op
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    Ints = NDArray[np.int64]
+
+MIN_TXN_COLUMN_BYTES = 800_000  # bytes; for smaller files the general reader is faster than loading the kernels
+NEVER = 1 << 62  # the return position of a transaction without completion
+
+
+class TxnColumns(NamedTuple):
+    """A history's lines, its transactions in order of invocation, and their micro-ops.
+
+    Per line:
+        kind           the op's type, as an index into TYPES
+        process        the client's number; -1 for the nemesis
+        line           where it starts in `data`; one more entry for the end
+    Per transaction:
+        call, done     the lines of its invocation and its completion (-1 if there is none)
+        ret            the line by which it had ended: `done`, or NEVER if its outcome is unknown
+        outcome        the type of its completion, as an index into TYPES
+        first, size    the range of its micro-ops. For a fail, or an info without a value, they are the invocation's, with null reads
+    Per micro-op:
+        f, key         0 "r", 1 "append", 2 "w"; the number of its key
+        value          for an append, a write or a register read: the integer, STRING + the number of a string, or NULL
+        start, length  for a list read: its range in `elements`. The length is -1 for null, and -2 for a value that is not a list
+    Others:
+        errors         (line, begin, end in `data`) of each client error that is not null
+        odd            the nemesis's ops by line
+        key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for string values
+        clock          how the lines give order and time (`clock_of`)
+    """
+
+    data: bytes
+    edn: bool
+    kind: NDArray[np.int8]
+    process: Ints
+    line: Ints
+    errors: Ints
+    odd: dict[int, Op]
+    call: Ints
+    ret: Ints
+    done: Ints
+    outcome: NDArray[np.int8]
+    first: Ints
+    size: Ints
+    f: NDArray[np.int8]
+    key: NDArray[np.int32]
+    value: Ints
+    start: Ints
+    length: NDArray[np.int32]
+    elements: Ints
+    key_texts: tuple[Ints, Ints]
+    string_texts: tuple[Ints, Ints]
+    clock: str = OURS
+
+    def ops(self, numbers: Ints) -> list[Op]:
+        """Decode the ops at these positions. This takes about 3 us per op in JSON, and 15 us in EDN."""
+        begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
+        lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
+        plain = self.clock == OURS and not self.edn
+        ops = map(STRICT_DECODER.decode, lines.values()) if plain else decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
+        decoded_ops = dict(zip(lines, ops, strict=True))
+        return [decoded_ops[at] if at in decoded_ops else self.odd[at] for at in numbers.tolist()]
+
+    def key_name(self, number: int) -> int | str:
+        """Return the key with this number."""
+        name: int | str = msgspec.json.decode(self.data[self.key_texts[0][number] : self.key_texts[1][number]])
+        return name
+
+    def element(self, value: int) -> int | str | None:
+        """Decode an entry of `value` or `elements` to the value in the history."""
+        if value < STRING:
+            return None if value == NULL else int(value)
+        begins, ends = self.string_texts
+        name: str = msgspec.json.decode(self.data[begins[value - STRING] : ends[value - STRING]])
+        return name
+
+    def error_texts(self) -> Counter[tuple[str, str]]:
+        """Count the clients' completions by (type, error text)."""
+        return count_error_texts(self.data, self.errors, (TYPES[kind] for kind in self.kind[self.errors[:, 0]].tolist()), edn=self.edn)
+
+
+def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bool, ours: bool) -> TxnColumns | None:
+    """Parse the lines from `begin` to `end` into columns; return None if anything is unusual.
+
+    `ours` means that the file has Splitbrain's header, in which case an info without a value stays without one. This takes 2 ns per byte,
+    and 25 bytes of memory per micro-op.
+    """
+    end = len(data) if end is None else end
+    if TXN_PATTERN.search(data, begin, begin + SAMPLE_BYTES) is None:
+        return None
+    import numpy as np
+
+    try:
+        from splitbrain.harness.compiled.kernels import announce_compilation
+        from splitbrain.harness.history.arrays.txn_kernels import completions_match, parse_txn_lines
+        from splitbrain.harness.history.arrays.txn_pieces import parse_txn_pieces
+    except RuntimeError:  # numba finds no folder that it may keep compiled code in
+        return None
+    announce_compilation(parse_txn_lines, "reading a large history of transactions")
+    parsed = parse_txn_pieces(data, begin, end, edn)
+    if parsed is None:
+        return None
+    kind, process, first, count = parsed[:4]
+    # In another tool's file, the general reader would give an info without a value that of its invocation.
+    if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
+        return None
+    if (decoded := decode_nemesis_lines(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
+        return None
+    clock, odd_ops = decoded
+    paired = _pair_lines(kind, process, count)
+    if paired is None:
+        return None
+    call, ret, done, outcome, source = paired
+    f, key, value, start, length = parsed.mops
+    if not completions_match(call, done, outcome, first, count, f, key, value):
+        return None
+    _clear_reads(np.flatnonzero(source == call), first[call], count[call], f, value, length)
+    return TxnColumns(
+        data, edn, kind, process, parsed.line, parsed.errors, odd_ops, call, ret, done, outcome, first[source], count[source],
+        f, key, value, start, length, parsed.elements, parsed.key_texts, parsed.string_texts, clock,
+    )  # fmt: skip
+
+
+def _clear_reads(txns: Ints, first: Ints, size: Ints, f: NDArray[np.int8], value: Ints, length: NDArray[np.int32]) -> None:
+    """Set the reads of these transactions to null, since values in the reads of an invocation were never observed."""
+    import numpy as np
+
+    begin, sizes = first[txns], size[txns]
+    # Concatenate the ranges: begin [10, 20] and sizes [2, 1] give [10, 11, 20].
+    mops = np.repeat(begin - (np.cumsum(sizes) - sizes), sizes) + np.arange(sizes.sum())
+    reads = mops[f[mops] == 0]
+    value[reads], length[reads] = NULL, -1
+
+
+def _pair_lines(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...] | None:
+    """Return the columns (call, ret, done, outcome, source) from the kernel `pair`, or None if the lines do not pair up."""
+    import numpy as np
+
+    from splitbrain.harness.history.arrays.txn_kernels import pair_txn_lines
+
+    invocations = int(((kind == 0) & (process >= 0)).sum())
+    if not invocations:
+        return None
+    numbered = process
+    # The kernel needs a table indexed by process, so sparse process numbers are made dense first.
+    if process.max() >= 4 * len(kind) + 1024:
+        numbered = np.full(len(process), -1, np.int64)
+        _, numbered[process >= 0] = np.unique(process[process >= 0], return_inverse=True)
+    columns = [np.empty(invocations, np.int64) for _ in range(5)]
+    columns[3] = np.empty(invocations, np.int8)
+    paired = pair_txn_lines(kind, numbered, count, np.full(numbered.max() + 1, -1, np.int64), *columns, NEVER)
+    return tuple(columns) if paired == invocations else None
+
+
+def compile_kernels() -> TxnColumns:
+    """Compile this module's kernels by reading a small history, and return its columns."""
+    line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"txn","value":[["%s",1,%s],["r",1,%s]]}\n'
+    ops = [("invoke", "append", 1, "null"), ("ok", "append", 1, [1])]
+    columns = read_txn_columns("".join(line % (i, *op) for i, op in enumerate(ops)).encode(), 0, edn=False, ours=False)
+    assert columns is not None, "the small history must be regular"
+    return columns

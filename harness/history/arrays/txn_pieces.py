@@ -1,0 +1,120 @@
+"""Parses the pieces of a large history of transactions in parallel, and merges the results.
+
+Parsing is half the time of a check. The number of micro-ops in a piece is not known in advance, so each piece gets a worst-case share of
+the arrays: the piece at byte b writes micro-ops from b // 8 on and elements from b // 2 on. Unused parts take no memory.
+
+Each piece numbers its keys and strings independently, and shares lists only within itself. Merging renumbers them, and moves the micro-ops
+together. Elements stay where they are, since reads refer to them by absolute position.
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+from itertools import accumulate
+from operator import or_
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from splitbrain.harness.compiled.parallel import run_in_threads
+from splitbrain.harness.history.arrays.columns import STRING, allocate_times
+from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces, reserve_array, release_tail
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    Ints = NDArray[np.int64]
+
+
+class ParsedTxns(NamedTuple):
+    """The lines and micro-ops of all pieces, as described in TxnColumns.
+
+    first, held  per line: its first micro-op, and their number (-1 for null)
+    fields       the bit set of the fields in all clients' lines
+    time         per line, if the lines have no index; otherwise empty
+    """
+
+    kind: NDArray[np.int8]
+    process: Ints
+    first: Ints
+    held: Ints
+    line: Ints
+    errors: Ints
+    mops: tuple[Any, ...]
+    elements: Ints
+    key_texts: tuple[Ints, Ints]
+    string_texts: tuple[Ints, Ints]
+    fields: int
+    time: NDArray[np.float64]
+
+
+class _Piece(NamedTuple):
+    """What one thread parsed: its ranges among all lines, micro-ops and elements, and the texts of its keys and strings."""
+
+    lines: slice
+    mops: slice
+    elements: slice
+    keys: tuple[Ints, Ints]
+    strings: tuple[Ints, Ints]
+    errors: Ints
+    fields: int
+
+
+def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns | None:
+    """Parse all lines from `begin` to `end`. Return None if one is unusual, or if the pieces disagree on having index and time."""
+    import numpy as np
+
+    from splitbrain.harness.history.arrays.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, ALL_OR_NONE_FIELDS, STRINGS, parse_txn_lines
+
+    bounds = split_into_pieces(data, begin, end)
+    first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
+    lines, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
+    kind, time = np.empty(lines, np.int8), allocate_times(data, begin, lines)
+    process, first, count, line = (np.empty(lines + extra, np.int64) for extra in (0, 0, 0, 1))
+    mops, elements = tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), reserve_array((end - begin) // 2, "i8")
+    line[first_lines] = bounds
+
+    def parse_piece(number: int) -> _Piece | None:
+        here, at, past = slice(first_lines[number], first_lines[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
+        errors, counts = np.empty((here.stop - here.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
+        rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], time[here])
+        own = tuple(column[at // 8 : past // 8] for column in mops), elements[at // 2 : past // 2]
+        in_grammar, *texts = parse_txn_lines(
+            np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024
+        )
+        taken = slice(at // 8, at // 8 + counts[MOPS]), slice(at // 2, at // 2 + counts[ELEMENTS])
+        keys, strings = (texts[0][: counts[KEYS]], texts[1][: counts[KEYS]]), (texts[2][: counts[STRINGS]], texts[3][: counts[STRINGS]])
+        return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
+
+    found = [piece for piece in run_in_threads(parse_piece, len(bounds) - 1) if piece is not None]
+    if len(found) < len(bounds) - 1 or len({piece.fields & ALL_OR_NONE_FIELDS for piece in found if piece.fields}) != 1:
+        return None
+    errors, fields = np.concatenate([piece.errors for piece in found]), reduce(or_, (piece.fields for piece in found))
+    return ParsedTxns(kind, process, first, count, line, errors, *_merge_pieces(data, found, first, mops, elements), fields, time)
+
+
+def _merge_pieces(
+    data: bytes, found: list[_Piece], first: Ints, mops: tuple[Any, ...], elements: Ints
+) -> tuple[tuple[Any, ...], Ints, tuple[Ints, Ints], tuple[Ints, Ints]]:
+    """Renumber keys and strings globally and close the gaps between micro-ops. Return (mops, elements, key texts, string texts)."""
+    import numpy as np
+
+    from splitbrain.harness.history.arrays.scan import merge_interned_texts
+
+    text = np.frombuffer(data, np.uint8)
+    keys, strings, mop_count = found[0].keys, found[0].strings, found[0].mops.stop
+    for piece in found[1:]:
+        *joined, key_numbers = merge_interned_texts(text, *keys, *piece.keys)
+        *joined_strings, string_numbers = merge_interned_texts(text, *strings, *piece.strings)
+        keys, strings = (joined[0], joined[1]), (joined_strings[0], joined_strings[1])
+        _, key, value, _, _ = (column[piece.mops] for column in mops)
+        key[:] = key_numbers.astype(np.int32)[key]
+        first[piece.lines] += mop_count  # these were relative to the piece
+        for values in (value, elements[piece.elements]) if len(string_numbers) else ():
+            at = np.flatnonzero(values >= STRING)
+            values[at] = string_numbers[values[at] - STRING] + STRING
+        for column in mops:
+            column[mop_count : mop_count + len(key)] = column[piece.mops]
+            if piece is found[-1]:
+                release_tail(column, int(mop_count + len(key)))
+        mop_count += len(key)
+    return tuple(column[:mop_count] for column in mops), elements[: found[-1].elements.stop], keys, strings

@@ -1,0 +1,248 @@
+"""Parses EDN, as Jepsen and Elle write it, into plain Python values.
+
+Keywords, symbols and characters become strings; sets and lists become lists. Values that are equal in Clojure become equal here: a set's
+elements are sorted, whatever order they were printed in. The parser makes one pass over the tokens with an explicit stack, so deep nesting
+cannot overflow Python's.
+
+Most published histories are EDN, and no maintained parser reads a 50 MB file in seconds or says where a truncated file breaks off.
+
+Source: the EDN format description (github.com/edn-format/edn), limited to what histories use, and Clojure's printing extensions.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from decimal import MAX_EMAX, MIN_EMIN, Context, Decimal, DecimalException
+from fractions import Fraction
+from typing import Any, NamedTuple
+
+from splitbrain.harness.history.jepsen.keyword_strings import find_ambiguous_strings
+
+TOKEN = re.compile(
+    rb"""[\s,]+|;[^\n]*|(?P<string>"(?:[^"\\]|\\.)*")|(?P<open>\#\{|\#_|\^|[\[({])|(?P<close>[\])}])"""
+    rb"""|(?P<tag>\#(?:[A-Za-z][\w./-]*|(?=")))|(?P<space>\#::?[^\s,;"\[\](){}\\]*)|(?P<unreadable>\#<[^>\n]*>)"""
+    rb"""|(?P<char>\\(?:[A-Za-z0-9]+|[\x80-\xff]+|\S))|(?P<atom>[^\s,;"\[\](){}\\]+)""",
+    re.S,
+)
+_CLOSES = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
+_ESCAPES = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "f": "\f", '"': '"', "\\": "\\"}
+_ESCAPED = re.compile(r"\\(u[0-9a-fA-F]{4}|.)", re.S)
+_CHARACTERS = {"newline": "\n", "space": " ", "tab": "\t", "return": "\r", "backspace": "\b", "formfeed": "\f"}
+_CHARACTER_CODE = re.compile(r"u[0-9a-fA-F]{4}|o[0-7]{1,3}")
+_INTEGER = re.compile(rb"[+-]?\d+[NM]?\Z")
+_FLOAT = re.compile(rb"[+-]?\d+(\.\d*)?([eE][+-]?\d+)?M?\Z")
+_RATIO = re.compile(rb"[+-]?\d+/0*[1-9]\d*\Z")
+MAX_DEPTH = 200
+MAX_DIGITS = 400
+
+
+class EdnError(ValueError):
+    """Invalid EDN at byte `offset`. If the text is truncated, `torn` is the start of the unfinished top-level form; otherwise -1."""
+
+    def __init__(self, says: str, offset: int, torn: int = -1) -> None:
+        super().__init__(says)
+        self.offset, self.torn = offset, torn
+
+
+class _OpenForm(NamedTuple):
+    """A form that is not closed yet. `space` is the namespace of a map's keys, as in `#:account{:id 1}`."""
+
+    opener: bytes
+    start: int
+    items: list[Any]
+    space: str
+
+
+def parse_forms(data: bytes) -> list[tuple[int, Any]]:
+    """Return (offset, value) for each top-level form. Raise EdnError for invalid EDN."""
+    return [(start, value) for start, _, value in iter_forms(data)]
+
+
+def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
+    """Yield (begin, end, value) for each top-level form. Raise EdnError at the first position that is not EDN."""
+    stack: list[_OpenForm] = []
+    position, discard, space = 0, list[int](), ""
+    while (match := TOKEN.match(data, position)) is not None:
+        start, position, kind = position, match.end(), match.lastgroup
+        if kind is None or kind == "tag":
+            continue
+        text = match.group(kind)
+        if kind == "space":
+            space = text.decode(errors="replace").lstrip("#:")
+            continue
+        if kind == "open":
+            if text in (b"#_", b"^"):  # a discarded form, or metadata: drop the next value at this depth
+                discard.append(len(stack))
+                continue
+            if len(stack) >= MAX_DEPTH:
+                raise EdnError(f"nested deeper than {MAX_DEPTH}", start)
+            stack.append(_OpenForm(text, start, [], space))
+            space = ""
+            continue
+        if kind == "close":
+            if not stack or _CLOSES[stack[-1].opener] != text:
+                raise EdnError(f"a {text.decode()} that closes nothing", start)
+            opener, start, items, _ = stack.pop()
+            value: Any = make_map(items, start) if opener == b"{" else make_set(items) if opener == b"#{" else items
+        else:
+            value = parse_atom(kind, text, start)
+            if stack and stack[-1].space and text[:1] == b":" and len(stack[-1].items) % 2 == 0:
+                value = _qualify_key(value, stack[-1].space)
+        if discard and discard[-1] == len(stack):
+            discard.pop()
+        elif stack:
+            stack[-1].items.append(value)
+        else:
+            yield start, position, value
+    if position < len(data):
+        raise EdnError("something that is not EDN", position, stack[0].start if stack and data[position] == ord('"') else -1)
+    if stack:
+        raise EdnError(f"a {stack[-1].opener.decode()} that is never closed", stack[-1].start, stack[0].start)
+
+
+def _qualify_key(name: str, space: str) -> str:
+    """Return a key of a namespaced map with its namespace. `:_/name` means a key without one."""
+    return name.removeprefix("_/") if "/" in name else f"{space}/{name}"
+
+
+def make_set(items: list[Any]) -> list[Any]:
+    """Return a set's elements in canonical order, so that equal sets give equal lists."""
+    kinds = set(map(type, items))
+    return sorted(items) if kinds in ({int}, {str}) else sorted(items, key=_sort_key)
+
+
+def _sort_key(value: Any) -> tuple[Any, ...]:
+    if isinstance(value, list):
+        return 4, list(map(_sort_key, value))
+    if isinstance(value, dict):
+        return 5, sorted((name, _sort_key(item)) for name, item in value.items())
+    if isinstance(value, str):
+        return 3, value
+    return (0,) if value is None else (1, value) if isinstance(value, bool) else (2, value, type(value).__name__)
+
+
+def make_map(items: list[Any], start: int) -> dict[str, Any]:
+    """Build a dict from alternating keys and values. Raise EdnError for a missing value or a duplicate key."""
+    if len(items) % 2:
+        raise EdnError("a map with a key but no value", start)
+    names = items[::2]
+    mapping: dict[str, Any] = dict(zip(names, items[1::2], strict=True)) if set(map(type, names)) == {str} else {}
+    if 2 * len(mapping) == len(items):
+        return mapping
+    mapping = {}
+    for i in range(0, len(items), 2):
+        name = _to_json_key(items[i])
+        if name in mapping:
+            raise EdnError(f"a map that has the key {name[:40]} twice (names of JSON are strings)", start)
+        mapping[name] = items[i + 1]
+    return mapping
+
+
+def _to_json_key(value: Any) -> str:
+    """Convert a value to a JSON object key. That must be a string, so 1 and "1" become the same."""
+    if isinstance(value, str):
+        return value
+    if isinstance(value, list | dict):
+        return str(_sort_maps(value))
+    return {None: "null", True: "true", False: "false"}[value] if value is None or isinstance(value, bool) else str(value)
+
+
+def _sort_maps(value: Any) -> Any:
+    """Return the value with all its maps sorted by key, so that equal values print the same."""
+    if isinstance(value, list):
+        return list(map(_sort_maps, value))
+    return {name: _sort_maps(value[name]) for name in sorted(value)} if isinstance(value, dict) else value
+
+
+def parse_atom(kind: str, text: bytes, start: int) -> Any:
+    """Return the value of a string, character or atom token. Raise EdnError if it is invalid."""
+    try:
+        if kind == "string":
+            plain = text[1:-1].decode()
+            if "\\" in plain:  # a character beyond 16 bits is written as two escapes
+                plain = _ESCAPED.sub(_unescape, plain).encode("utf-16", "surrogatepass").decode("utf-16")
+            return plain
+        if kind == "char":
+            return _parse_character(text[1:].decode())
+        if text.startswith(b":"):
+            return text[1:].decode()
+        if text in (b"nil", b"true", b"false"):
+            return {b"nil": None, b"true": True, b"false": False}[text]
+        return _parse_number(text, start) if text[:1] in b"+-0123456789" else text.decode()
+    except UnicodeDecodeError as error:
+        raise EdnError("text that is not UTF-8", start) from error
+
+
+def _parse_number(text: bytes, start: int) -> Any:
+    """Return an integer or float. A ratio, a decimal that no float represents exactly, and a symbol are returned as text."""
+    if len(text) > MAX_DIGITS and text.rstrip(b"NM").lstrip(b"+-").isdigit():
+        raise EdnError(f"a number with more than {MAX_DIGITS} digits", start)
+    if _INTEGER.match(text):
+        return int(text.rstrip(b"NM"))
+    if _FLOAT.match(text):
+        return parse_decimal(text[:-1].decode()) if text.endswith(b"M") else float(text)
+    if _RATIO.match(text):
+        ratio = Fraction(text.decode())
+        return ratio.numerator if ratio.denominator == 1 else str(ratio)
+    return text.decode()
+
+
+def parse_decimal(text: str) -> int | float | str:
+    """Return a decimal as an integer or float, or as text if neither is exact. 7M, 7.0M and 7.00M give the same number."""
+    try:
+        decimal = Decimal(text)
+    except DecimalException:  # an exponent that is too large
+        return text
+    if decimal.adjusted() < MAX_DIGITS and decimal == decimal.to_integral_value():
+        return int(decimal)
+    number = float(decimal)
+    return number if decimal == Decimal(repr(number)) else str(decimal.normalize(Context(len(text), Emin=MIN_EMIN, Emax=MAX_EMAX)))
+
+
+def _parse_character(name: str) -> str:
+    if _CHARACTER_CODE.fullmatch(name):
+        return chr(int(name[1:], 16 if name[0] == "u" else 8))
+    return _CHARACTERS.get(name, name)
+
+
+def _unescape(match: re.Match[str]) -> str:
+    name = match[1]
+    return chr(int(name[1:], 16)) if len(name) == 5 else _ESCAPES.get(name, name)
+
+
+_NAME = rb"[A-Za-z][A-Za-z0-9*+!?<>=_-]*"
+_FRAGMENT = re.compile(rb"(?:(?:\{|, ):%s (?::%s(?=[,}]))?)+|\[:%s[ \]]" % (_NAME, _NAME, _NAME))
+_KEY = re.compile(rb"(\{|, ):(%s) " % _NAME)
+_KEYWORD = re.compile(rb":(%s)(?=[,}\] ]|$)" % _NAME)
+_WORD = re.compile(rb'"[\w.-]*"')
+_TYPE, _TYPES = re.compile(rb"(?<=:type ):(?:invoke|ok|fail|info)(?=[,}])"), (b":invoke", b":ok", b":fail", b":info")
+SAMPLE_BYTES, MAX_FRAGMENTS = 1 << 16, 40
+
+
+def rewrite_as_json(data: bytes) -> bytes | None:
+    """Rewrite simple EDN lines as JSON lines by text replacement, at about 0.02 s per MB.
+
+    Return None if there are sets, tags, comments or strings of several words. Otherwise, fragments made of keys and keywords (`, :type :ok,
+    :process `) are collected from a sample and replaced everywhere with `bytes.replace`. Anything that this misses (a keyword that was not
+    in the sample, a map in a list, a nil after a nil) leaves invalid JSON, so the result is correct if it decodes.
+    """
+    quotes = data.count(b'"')
+    words = _WORD.findall(data) if quotes else []
+    if 2 * len(words) != quotes:  # every fragment has a space or bracket, so it cannot occur inside a one-word string
+        return None
+    if any(mark in data for mark in (b"#", b";", b"\\", b"(", b"'", b"\t")):
+        return None
+    sample = data[:SAMPLE_BYTES] + data[len(data) // 2 : len(data) // 2 + SAMPLE_BYTES] + data[-SAMPLE_BYTES:]
+    found = set(_FRAGMENT.findall(sample))
+    fragments = found | {_TYPE.sub(type_, fragment) for fragment in found for type_ in _TYPES}  # a sample may lack the rare ones
+    if len(fragments) > MAX_FRAGMENTS:
+        return None
+    if words and find_ambiguous_strings({word[1:-1] for word in words}, b"\n".join(fragments)):
+        return None
+    for fragment in sorted(fragments, key=len, reverse=True):
+        data = data.replace(fragment, _KEYWORD.sub(rb'"\1"', _KEY.sub(rb'\1"\2":', fragment)).replace(b", ", b","))
+    data = data.replace(b" ", b",")
+    for before, after in ((b",", b"]"), (b":", b","), (b":", b"}")):
+        data = data.replace(before + b"nil" + after, before + b"null" + after)
+    return data

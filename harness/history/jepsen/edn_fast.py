@@ -1,0 +1,69 @@
+"""A fast EDN parser for common values, which falls back to the full parser.
+
+edn.py matches each token separately and takes ten times as long; the other fast readers do not support sets. Values are built by edn.py's
+own functions, so both parsers agree. A text with a comment, an escape, a character, a namespace or an error is parsed again by edn.py,
+which also reports where an error is.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, EdnError, parse_atom, iter_forms, make_map, make_set
+
+_TOKEN = re.compile(rb"""[\[\](){}]|\#\{|"[^"\\]*"|[^\s,;"\[\](){}\\]+|[;"\\]""")
+_OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}
+_CLOSES = frozenset(_OPENS.values())
+_TAG = re.compile(rb"#[A-Za-z][\w./-]*")
+_UNSUPPORTED = frozenset((b";", b"\\", b'"'))  # as single tokens, these mean a comment, a character or a string with an escape
+_MAX_CACHED_ATOMS = 1 << 16
+_BLOCK_BYTES = 1 << 20  # bytes that are tokenized at once
+
+
+def parse_edn_values(data: bytes) -> list[Any]:
+    """Return all top-level values. Raise EdnError for invalid EDN."""
+    parsed = _parse_fast(data)
+    return parsed if parsed is not None else [value for _, _, value in iter_forms(data)]
+
+
+def _parse_fast(data: bytes) -> list[Any] | None:
+    """Return all top-level values, or None if anything is unsupported or invalid."""
+    atom_cache: dict[bytes, Any] = {}
+    stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the values before it
+    items: list[Any] = []
+    begin = 0
+    while begin < len(data):
+        end = len(data) if begin + _BLOCK_BYTES >= len(data) else data.find(b"\n", begin + _BLOCK_BYTES) + 1 or len(data)
+        for text in _TOKEN.findall(data, begin, end):
+            if text in atom_cache:
+                items.append(atom_cache[text])
+            elif text in _OPENS:
+                stack.append((text, items))
+                items = []
+            elif text in _CLOSES:
+                if not stack or _OPENS[stack[-1][0]] != text or len(stack) > MAX_DEPTH:
+                    return None
+                (opener, before), inside = stack.pop(), items
+                items = before
+                try:
+                    items.append(make_map(inside, 0) if opener == b"{" else make_set(inside) if opener == b"#{" else inside)
+                except EdnError:
+                    return None
+            elif text.isdigit() and len(text) < 19:
+                items.append(int(text))
+            elif text[:1] not in b"#^":
+                if text in _UNSUPPORTED:
+                    return None
+                try:
+                    value = parse_atom("string" if text[:1] == b'"' else "atom", text, 0)
+                except EdnError:
+                    return None
+                if len(atom_cache) == _MAX_CACHED_ATOMS:
+                    atom_cache.clear()
+                atom_cache[text] = value
+                items.append(value)
+            elif _TAG.fullmatch(text) is None:
+                return None
+        begin = end
+    return None if stack else items

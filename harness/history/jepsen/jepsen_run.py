@@ -1,0 +1,149 @@
+"""Reads the history from Jepsen's test.jepsen and the older test.fressian, which hold a whole run in one file.
+
+A crashed run leaves no other file, and its last minutes are not even in that file's index. The layout is that of jepsen.store.format:
+`JEPSEN`, a version, the position of the index, then blocks with length, checksum and type. A block's header is written last, so in a
+crashed run the last block is read up to its last complete object.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator
+from pathlib import Path
+from struct import Struct
+from typing import Any, NamedTuple
+
+import msgspec
+
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, to_raw_op
+from splitbrain.harness.history.jepsen.fressian import FressianError, FressianReader, BlockRef
+from splitbrain.harness.history.history import History
+
+MAGIC = b"JEPSEN"
+_FILE = Struct(">6sIQ")  # magic, version, position of the index
+_HEADER = Struct(">QIH14x")  # length including the header, checksum, type; the type field has 16 bytes, of which two are used
+_INDEX, _CHUNK, _COUNT = Struct(">IQ"), Struct(">QI"), Struct(">Q")
+INDEX, FRESSIAN, PARTIAL_MAP, STREAM, BIG_VECTOR = 1, 2, 3, 4, 5
+_HINT = "copy it again, or use the history.edn that may be beside it"
+
+
+class _Block(NamedTuple):
+    """A block's type, and the start and end of its content."""
+
+    kind: int
+    begin: int
+    end: int
+
+
+def read(path: Path, data: bytes) -> History:
+    """Return the history, with a note if the run crashed and operations may be missing."""
+    notes: list[str] = []
+    try:
+        if data.startswith(MAGIC):
+            found = list(_RunFile(data).iter_operations(notes))
+        else:
+            whole = FressianReader(data, 0, len(data)).read()
+            found = whole.get("history") or [] if isinstance(whole, dict) else []
+        raws = [_to_raw_op(item) for item in found]
+    except (FressianError, ValueError) as error:
+        raise HistoryError(f"{path}, {error}", way_out=_HINT) from error
+    if not raws:
+        raise HistoryError(f"{path} has no operation: the run ended before its first", way_out="give another run")
+    return History(convert_raw_ops(path, raws, 0), {}, notes)
+
+
+def _to_raw_op(item: Any) -> RawOp:
+    try:
+        return to_raw_op(item)
+    except msgspec.ValidationError as error:
+        raise FressianError(f"an object of the history is not an operation: {error}") from error
+
+
+class _RunFile:
+    """The blocks of a file."""
+
+    def __init__(self, data: bytes) -> None:
+        self.data = data
+        if len(data) < _FILE.size:
+            raise FressianError(f"byte {len(data)}: the file ends within its first {_FILE.size} bytes")
+        _, version, self.index_at = _FILE.unpack_from(data)
+        if version > 1:
+            raise FressianError(f"byte 6: version {version} of Jepsen's format is not supported, only 0 and 1")
+        self.block_offsets: dict[int, int] = {}
+
+    def iter_operations(self, notes: list[str]) -> Iterator[Any]:
+        """Yield the objects of the history: those in the index, then those written after it."""
+        after = _FILE.size
+        if self.index_at:
+            index = self.read_block(self.index_at)
+            (root,) = Struct(">I").unpack_from(self.data, index.begin)
+            self.block_offsets = dict(_INDEX.iter_unpack(self.data[index.begin + 4 : index.end]))
+            after = index.end
+            if root:
+                yield from self.iter_history(self.get_block(root))
+        yield from self.iter_unindexed(after, notes)
+
+    def iter_history(self, root: _Block) -> Iterator[Any]:
+        """Yield the objects of the history that the test's map refers to."""
+        begin = root.begin + (4 if root.kind == PARTIAL_MAP else 0)
+        test = FressianReader(self.data, begin, root.end).read()
+        history = test.get("history") if isinstance(test, dict) else None
+        yield from self.iter_elements(self.get_block(history.block)) if isinstance(history, BlockRef) else history or []
+
+    def iter_elements(self, block: _Block) -> Iterator[Any]:
+        """Yield the elements of a vector that is stored in one block, in a stream, or in several referenced blocks."""
+        if block.kind == BIG_VECTOR:
+            for _, chunk in _CHUNK.iter_unpack(self.data[block.begin + _COUNT.size : block.end]):
+                yield from self.iter_elements(self.get_block(chunk))
+            return
+        reader = FressianReader(self.data, block.begin, block.end)
+        if block.kind == FRESSIAN:
+            yield from reader.read() or []
+        while block.kind == STREAM and reader.at < reader.end:
+            yield reader.read()
+
+    def iter_unindexed(self, at: int, notes: list[str]) -> Iterator[Any]:
+        """Yield the operations after the last index, which only a crashed run has."""
+        count, known = 0, set(self.block_offsets.values())
+        while at + _HEADER.size < len(self.data):
+            length, _, kind = _HEADER.unpack_from(self.data, at)
+            if length:
+                block = self.read_block(at)
+                for item in self.iter_elements(block) if kind == STREAM and at not in known else ():
+                    count += 1
+                    yield item
+                at = block.end
+                continue
+            # A length of 0: the run crashed before it wrote this block's header.
+            reader = FressianReader(self.data, at + _HEADER.size, len(self.data))
+            while isinstance(item := _try_read(reader), dict) and "type" in item:
+                count += 1
+                yield item
+            break
+        if count:
+            notes.append(f"the run crashed: its last {count} operations are not in the file's index, and others may be missing")
+
+    def get_block(self, number: int) -> _Block:
+        """Return the block with this number."""
+        if number not in self.block_offsets:
+            raise FressianError(f"byte {self.index_at}: the index has no block {number}")
+        return self.read_block(self.block_offsets[number])
+
+    def read_block(self, at: int) -> _Block:
+        """Return the block at this position, after checking its checksum, which covers its content and then its header."""
+        length, checksum, kind = _HEADER.unpack_from(self.data, at) if at + _HEADER.size <= len(self.data) else (0, 0, 0)
+        if length < _HEADER.size or at + length > len(self.data):
+            raise FressianError(f"byte {at}: the block is incomplete; the file may have been cut off")
+        begin, end = at + _HEADER.size, at + length
+        if zlib.crc32(_HEADER.pack(length, 0, kind), zlib.crc32(self.data[begin:end])) != checksum:
+            raise FressianError(f"byte {at}: the block's checksum is wrong: the file is damaged")
+        return _Block(kind, begin, end)
+
+
+def _try_read(reader: FressianReader) -> Any:
+    """Return the next object, or None if it is incomplete."""
+    try:
+        return reader.read()
+    except (FressianError, ValueError, TypeError):
+        return None

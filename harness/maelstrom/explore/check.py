@@ -1,0 +1,57 @@
+"""Checks one explored order for protocol violations, and with the workload's checkers.
+
+The checkers run in this process, because producing a full verdict takes longer than playing an order. Nodes that gossip on timers get real
+time to converge before data counts as lost.
+"""
+
+from __future__ import annotations
+
+import time
+from typing import NamedTuple
+
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.history.history import History
+from splitbrain.harness.check.verify import REJECTED, check_and_verify
+from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation
+from splitbrain.harness.core.registry import find
+
+FIRST_PAUSE_S = 0.05
+
+
+class Finding(NamedTuple):
+    """An anomaly's type and description."""
+
+    type: str
+    says: str
+
+
+def check_order(world: Simulation, played: Execution) -> Finding | None:
+    """Return the first protocol violation or anomaly of a played order, or None. Set `world.undecided` if a checker gives up."""
+    world.undecided = ""
+    if played.says:
+        _, kind, says = played.says[0]
+        return Finding(kind, says)
+    context = CheckContext(expected=world.workload.context.consistency, nodes=world.names, phases=played.phases)
+    for spec in world.workload.judges():
+        if not spec.informs:
+            verdict = check_and_verify(find("checkers", spec.name)(**spec.options), History(played.ops), context)
+            if verdict.valid is False:
+                return Finding(verdict.anomalies[0].type, verdict.anomalies[0].message) if verdict.anomalies else Finding("invalid", "")
+            if verdict.valid is not True and REJECTED not in world.undecided:
+                world.undecided = verdict.reason or f"{spec.name} gave no verdict"
+    return None
+
+
+def play_and_check(world: Simulation, settle_s: float) -> tuple[Execution, Finding | None]:
+    """Play an order and check it.
+
+    If data is missing at the end, give nodes with timers up to `settle_s` of real time, repeating the final reads with growing pauses.
+    """
+    played = world.play()
+    found = check_order(world, played)
+    limit, pause_s = time.monotonic() + settle_s, FIRST_PAUSE_S
+    while found is not None and not played.says and world.is_eventually_consistent and world.let_timers_run(limit, pause_s):
+        pause_s *= 2
+        world.run_final_reads()
+        found = check_order(world, played)
+    return played, found

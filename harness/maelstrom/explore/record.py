@@ -1,0 +1,114 @@
+"""Stores one explored order as an ordinary run folder, with simulated timestamps.
+
+`show`, `explain`, `open` and `check` then read it like any other run. The order is encoded in the target's option `replay`, so `run` can
+repeat it from the stored plan alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.write import write_history
+from splitbrain.harness.maelstrom.explore.order import Order
+from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core
+from splitbrain.harness.maelstrom.explore.simulation import SIMULATED_RUN_ID, Execution
+from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
+from splitbrain.harness.core.message import encode
+from splitbrain.harness.maelstrom.network import MessageNetwork
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.run.setup import Setup
+
+LOG_TIMESTAMP, MAX_REPLAYS = "00:00:00.000 ", 5
+played_orders: dict[str, Execution] = {}  # executions that were just played, by their encoded order
+
+
+def record_order(setup: Setup, folder: Path, text: str) -> int:
+    """Write the run folder for the order encoded in `text`. Use the cached execution if it was just played, otherwise play it now."""
+    played = played_orders.pop(text, None) or _play(setup, msgspec.json.decode(text, type=Order))
+    for name, log in played.logs.items():
+        (folder / "logs" / name).mkdir(parents=True, exist_ok=True)
+        (folder / "logs" / name / "service.log").write_text("".join(f"{LOG_TIMESTAMP}{line}\n" for line in log.splitlines()))
+    header = {"run": f"{folder.name}-{SIMULATED_RUN_ID}", "workload": setup.workload.name, "target": setup.target.name}
+    write_history(History(_add_loss_fault(played), header), folder / "history.jsonl")
+    journal = MessageJournal(folder / MESSAGES_FILE)
+    for n, sent, arrived, src, dest, lost, body in played.messages:
+        journal.counts["nodes"] += src in setup.nodes and dest in setup.nodes
+        journal.record(n, sent, arrived, src, dest, lost, body)
+    journal.close()
+    (folder / "events.jsonl").write_bytes(b"".join(encode(event) + b"\n" for event in _build_events(setup.nodes, played, journal.counts)))
+    return 0
+
+
+def _play(setup: Setup, order: Order) -> Execution:
+    """Play an order. Retry a few times if it shows no anomaly, because the programs may be nondeterministic."""
+    player = Player(setup, setup.target.settle_s)
+    with pin_to_core(0):
+        outcomes = (player.play(order) for _ in range(MAX_REPLAYS))
+        last = next(outcomes)
+        while last.found is None and (following := next(outcomes, None)) is not None:
+            last = following
+    return last.played
+
+
+def _add_loss_fault(played: Execution) -> list[Op]:
+    """Return the history with the message losses added as one fault.
+
+    The fault lasts from the first lost message until the final reads, since nothing makes up for a loss before then.
+    """
+    lost = [(sent, arrived, src, dest) for _, sent, arrived, src, dest, why, _ in played.messages if why]
+    if not lost:
+        return played.ops
+    pairs = [list(pair) for pair in dict.fromkeys((src, dest) for *_, src, dest in lost)]
+    details = {
+        "line": 0,
+        "target": "",
+        "params": {},
+        "nodes": [],
+        "pairs": pairs,
+        "result": "injected",
+        "mechanism": MessageNetwork.mechanism,
+    }
+    proof = {"in_place": True, "exercised": True}
+    begins, ends = min(sent for sent, *_ in lost), max(arrived for _, arrived, *_ in lost)
+    ends = min((op.time for op in played.ops if op.time > played.phases[1].start), default=ends)
+    fault = Op(-1, begins, "nemesis:0", INVOKE, "loss", {"line": 0, "target": "", "params": {}})
+    injected = Op(-1, begins, "nemesis:0", OK, "loss", {**details, "evidence": proof})
+    heal = Op(-1, ends, "nemesis:0", INVOKE, "heal", {})
+    healed = Op(-1, ends, "nemesis:0", OK, "heal", {"result": "healed", "evidence": proof})
+    first = [op for op in played.ops if op.time < begins]
+    last = [op for op in played.ops if op.time > ends]
+    ops = [*first, fault, injected, *played.ops[len(first) : len(played.ops) - len(last)], heal, healed, *last]
+    for index, op in enumerate(ops):
+        op.index = index
+    heal.value["of"] = healed.value["of"] = fault.index
+    return ops
+
+
+def _build_events(nodes: Sequence[str], played: Execution, counts: Mapping[str, int]) -> list[dict[str, Any]]:
+    """Return the events that a real run would record, in simulated time."""
+    says = "each node is a process in simulated time; their network is the harness, which orders every message"
+    fault, final = played.phases
+    events: list[dict[str, Any]] = [
+        {"time": 0, "event": "start"},
+        {"time": 0, "event": "network", "says": says},
+        {"time": 0, "event": "nodes", "nodes": list(nodes), "roles": dict.fromkeys(nodes, "node"), "serving": list(nodes)},
+        {"time": 0, "event": "cluster", "cluster": "local", "mode": "simulated", "says": says},
+        {"time": fault.start, "event": "phase", "phase": "fault"},
+        {"time": final.start, "event": "phase", "phase": "final"},
+    ]
+    for node, kind, sentence in played.says:
+        if kind == "unexpected-exit":
+            events.append({"time": final.end, "event": kind, "node": node, "code": None, "says": sentence})
+        else:
+            events.append({"time": final.end, "event": "bad-message", "node": node, "kind": kind, "says": sentence})
+    totals = {name: counts.get(name, 0) for name in ("clients", "servers", "nodes", "lost", "not_kept")}
+    return [
+        *events,
+        {"time": final.end, "event": "messages", **totals, "problems": []},
+        {"time": final.end, "event": "phase", "phase": "end"},
+    ]

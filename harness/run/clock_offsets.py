@@ -1,0 +1,57 @@
+"""Samples the offset of each node's wall clock from the controller's throughout a run, with or without clock faults.
+
+Many systems depend on clocks, and a clock fault is only verified at the moment of its injection. The fault agent reads a process's clock
+from the inside, without an operation or a connection to the node. If the agent is on another machine, the round trip bounds that machine's
+offset from ours (Cristian 1989).
+
+An `offset` event is emitted each second for the clocks panel. Its `nodes` maps each name to [lowest, highest] ms ahead of the controller,
+and `unread` maps a name to the reason why its clock could not be read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+
+SAMPLE_INTERVAL_S = 1.0
+BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
+
+
+async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> None:
+    """Sample until cancelled. Errors do not end the run: unreadable clocks are recorded."""
+    if not isinstance(plane, AgentPlane):
+        return
+    pids: dict[str, Sequence[int]] = {}
+    while True:
+        begun = time.monotonic()
+        try:
+            if not all(pids.get(node) for node in nodes):  # at the start, and after a restart of a node
+                pids = {node: place["pids"] for node, place in (await plane.places(nodes)).items()}
+            sent = time.time_ns()
+            answer = await plane.read("offsets", nodes=pids)
+            fields = compute_offsets(answer["nodes"], sent, time.time_ns())
+        except Exception as error:  # lost host, restarting agent: these figures are only for the report
+            fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
+        pids = {node: found for node, found in pids.items() if node in fields["nodes"]}
+        emit("offset", fields)
+        await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (time.monotonic() - begun)))
+
+
+def compute_offsets(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
+    """Convert agents' clock readings into the fields of an `offset` event. `sent` and `back` bracket the request on our clock, in ns."""
+    boot = BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""  # a controller without Linux does not share its clock with an agent
+    fields: dict[str, Any] = {"nodes": {}}
+    for node, read in found.items():
+        if "why" in read:
+            fields.setdefault("unread", {})[node] = read["why"]
+            continue
+        low, high = (0, 0) if read["boot"] == boot else (read["now"] - back, read["now"] - sent)
+        fields["nodes"][node] = [round((read["low"] + low) / 1e6, 3), round((read["high"] + high) / 1e6, 3)]
+    return fields

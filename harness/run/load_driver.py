@@ -1,0 +1,386 @@
+"""Drives a run's load through its phases: healthy, fault, heal, settle and final reads.
+
+One generator over the client and nemesis threads covers everything before the final reads, so that load and faults follow one schedule and
+written values stay unique and increasing. The load ends with the main nemesis thread, which sleeps through the healthy and fault phases,
+heals everything, sleeps while the system settles, and then ends.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, scale_limit
+from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.protocols.capabilities import is_blocking
+from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
+from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
+from splitbrain.harness.core.errors import LostError, SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.generators import Thread
+from splitbrain.harness.core.generators.bursts import stagger_in_bursts
+from splitbrain.harness.check.final_wait import FinalWaitResult
+from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK, Op
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.clusters.replicas.convergence import Convergence
+from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
+from splitbrain.harness.run.client_worker import ClientWorker
+from splitbrain.harness.run.final_wait import FinalAnswers, wait_until_in_sync, wait_until_replicas_equal, repeat_final_reads
+from splitbrain.harness.run.interpreter import NEMESIS_TIMEOUT_S, SECOND, Interpreter
+from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.early_check import wait_for_violation
+from splitbrain.harness.core.node_roles import get_non_target_nodes, list_data_nodes, make_target_site
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.files import write_schedule
+from splitbrain.harness.store.journal import Journal
+from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
+from splitbrain.harness.core.protocols.workload import Workload
+
+log = logging.getLogger(__name__)
+FINAL_LIMIT_S = 60.0
+LARGE_READ_TIMEOUT_S = 15.0  # for reading all that a run wrote, even on a busy machine; FINAL_LIMIT_S still allows three attempts
+PRIMARIES_EVERY_S, PRIMARIES_LIMIT_S = 0.5, 2.0
+FACTS_EVERY_S = 0.1  # polling interval if the schedule waits for an event, such as an election
+STORE_EVERY_NS = 2 * SECOND
+PHASES = ("", "healthy", "fault", "heal", "settle", "final")
+HEAL_ALL = {"f": "heal", "value": {"of": "all"}}
+QUIET_SHARE = 1 / 3  # the last part of settling has no load, so that the latest writes are replicated before the final reads
+SLACK_S = 120.0  # grace after healthy + time limit + settle; then everything is stopped, even if something hangs
+
+
+class LoadDriver:
+    """Drives one run's load and faults, from the first operation to the last final read."""
+
+    def __init__(
+        self,
+        setup: Setup,
+        running: Running,
+        workload: Workload,
+        events: EventLog,
+        view: LiveView,
+        folder: Path,
+        stop: asyncio.Event,
+    ) -> None:
+        self.setup, self.running, self.workload = setup, running, workload
+        self.target, self.cluster, self.access = running
+        self.plan, self.events, self.view, self.folder, self.stop = setup.plan, events, view, folder, stop
+        self.serving, self.threads = workload.context.nodes, workload.context.concurrency
+        failovers_s = 2 * setup.failover_s if self.plan.nemesis or self.plan.schedule else 0.0  # a run without faults causes none
+        self.settle_s = max(3.0, failovers_s, self.target.settle_s)
+        self.fixed_load: bool = getattr(self.target, "fixed_load", False)  # the load is the user's choice, and ends at the time limit
+        self.conditions = workload.conditions()
+        self.backends: list[str] = []  # nodes without clients that the clients' nodes connect to
+        self.stop_load = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
+        self.current_phase = ""
+        self.extended_timeout_s = 0.0  # client timeout, if longer than --op-timeout
+        self.start_ns = self.stored_ns = 0
+        self.nemesis_ops: list[Op] = []
+        self.answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
+        self.convergence: Convergence | None = None
+        self.plane = ClientFaultBackend(self.cluster.plane, events.emit)
+        if can_dump_replicas(self.target):
+            holders = [self.access(name) for name in list_data_nodes(self.cluster)]
+            self.convergence = Convergence(self.target, holders, workload.context.prefix, events.now)
+
+    async def run(self, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> None:
+        """Run all phases. An interruption skips to the heal. `recover` waits for the nodes and returns those that do not serve again."""
+        mechanisms = await self.plane.mechanisms()
+        elections, known = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
+        members = len(make_target_site(self.cluster).nodes)
+        driver = self.driver = self.setup.schedule(
+            self.running.names, mechanisms=mechanisms, known=known, members=members, elections=elections
+        )
+        if driver.cuts_clients:
+            await self.plane.start_relay()
+        self.events.emit("faults", {"faults": driver.possible(mechanisms)})
+        self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s})
+        workload = None if self.conditions is None else list(self.conditions)
+        declared = DeclaredConditions(workload, driver.provokes, elections, driver.failover_hint, self.target.network is None)
+        self.events.emit(CONDITIONS, msgspec.to_builtins(declared))
+        if self.fixed_load:
+            self.events.emit("fixed-load", {})
+        header = {"splitbrain": 1, "run": self.folder.name, "workload": self.workload.name, "target": self.target.name}
+        journal = Journal(self.folder / "history.jsonl", header)
+        workers = self._create_workers(driver, recover)
+        interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
+        watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
+        watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
+        watchers.append(asyncio.create_task(self._stop_on_interrupt()))
+        watchers.append(asyncio.create_task(self._find_backends(self.plan.healthy / 2)))
+        if self.plan.stop_on_anomaly:
+            watchers.append(asyncio.create_task(self._stop_on_violation()))
+        comparing = asyncio.create_task(self.convergence.watch()) if self.convergence is not None else None
+        try:
+            await self._run_load(interpreter, driver)
+            waited = await self._wait_for_replicas()
+            if comparing is not None:
+                comparing.cancel()
+                await self._compare_replicas()
+            await self._run_final_reads(interpreter, waited)
+            self.events.emit("lag", msgspec.to_builtins(interpreter.summary()))
+        finally:
+            for watcher in [*watchers, *([comparing] if comparing is not None else [])]:
+                watcher.cancel()
+            await interpreter.close()
+            await self.plane.stop_relay()
+            journal.close()
+            self._store_schedule()
+        for fields in [] if self.stop_load.is_set() else driver.idle(self.nemesis_ops):
+            self.events.emit("idle-line", fields)  # report requested faults that were never tried
+        if self.healer.lost is not None:
+            raise self.healer.lost
+
+    async def _stop_on_interrupt(self) -> None:
+        await self.stop.wait()
+        self.stop_load.set()
+
+    async def _stop_on_violation(self) -> None:
+        """End the load at the first confirmed violation."""
+        violation = await wait_for_violation(self.folder, lambda: bool(self.view.stale_reads.first))
+        self.events.emit("proved", msgspec.to_builtins(violation))
+        self.view.say(f"{violation.type} is proved, at {violation.at_s:.1f} s: healing, final reads, then the verdict")
+        self.stop_load.set()
+
+    def _create_workers(self, driver: Any, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> dict[Thread, Any]:
+        def make_opener(session: dict[str, Any]) -> Callable[[str], Any]:
+            return lambda node: self.setup.client(self._client_access(node)._replace(session=session))
+
+        running, failover_s = self.running, self.setup.failover_s
+        view = View(running.names, running.roles, self._ask_primaries, Random(self.plan.seed), failover_s, running=running).of(self.cluster)
+        view = view._replace(backends=lambda: self.backends)
+        blocking = is_blocking(self.target.client_class())
+        runs = self._note_client_activity if driver.cuts_clients else lambda node: None
+        workers: dict[Thread, Any] = {
+            i: ClientWorker(self.workload, make_opener({}), self.serving[i % len(self.serving)], blocking, runs)
+            for i in range(self.threads)
+        }
+        workers.update(driver.workers(self.plane, view))
+        workers[NEMESIS] = self.healer = _HealWorker(self.plane, recover, float(self.target.opt["ready_timeout"]))
+        return workers
+
+    def _note_client_activity(self, node: str) -> None:
+        """Tell the fault backend that a client of this node is about to act."""
+        self.plane.bind_client(self.access(node).site, node)
+
+    def _client_access(self, node: str) -> Access:
+        """Return the `Access` for a client of this node. It goes through the run's relay if faults may isolate clients."""
+        access = self.access(node)
+        return access._replace(site=self.plane.site(access.site, node), timeout_s=max(access.timeout_s, self.extended_timeout_s))
+
+    async def _run_load(self, interpreter: Interpreter, driver: Any) -> None:
+        """Run the load through the healthy, fault, heal and settle phases. After an interruption, only heal and settle."""
+        plan, now = self.plan, self.events.now()
+        self.start_ns = now + round(plan.healthy * SECOND)
+        end_ns = self.start_ns + round(plan.time_limit * SECOND)
+        self._enter_phase("healthy")
+        struck = asyncio.get_running_loop().call_later(plan.healthy, self._enter_phase, "fault")
+        disk_sync = asyncio.create_task(self._settle_disks(plan.healthy / 2))
+        load = pace_load(self.workload, plan.rate, plan.seed, self.fixed_load) if plan.rate else None
+        if load is not None and self.fixed_load:
+            load = gen.time_limit(plan.healthy + plan.time_limit, load)
+        wait = gen.sleep(plan.healthy + plan.time_limit)
+        loaded_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
+        settled = gen.log("settled")  # a generator ends when its last op is dispatched; with this one, that is after the sleep
+        faults = gen.any_of(_on_nemesis([wait, HEAL_ALL, gen.sleep(loaded_s), settled]), driver.generator(self.start_ns, end_ns))
+        limit_s = plan.healthy + plan.time_limit + self.settle_s + self.healer.limit_s + SLACK_S
+        both = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
+        await interpreter.run(both, limit_s, self.stop_load)
+        struck.cancel()
+        disk_sync.cancel()
+        if self.healer.healed_s is None:  # the run was interrupted, perhaps during the heal, or the load ended first
+            await interpreter.run(_on_nemesis([HEAL_ALL]), self.healer.limit_s + SLACK_S)
+        # An interruption does not shorten the settling, because the final reads depend on it.
+        settled_s = (self.healer.healed_s or time.monotonic()) + self.settle_s
+        await asyncio.sleep(max(self.settle_s * QUIET_SHARE, settled_s - time.monotonic()))
+
+    async def _compare_replicas(self) -> None:
+        """Compare replicas before the final reads, because these may repair differences."""
+        assert self.convergence is not None
+        try:
+            self.events.emit("convergence", await self.convergence.conclude())
+        except Exception:  # the target's code may fail; this is only information, and must not end the run
+            log.exception("the replicas could not be compared")
+
+    async def _wait_for_replicas(self) -> FinalWaitResult | None:
+        """Wait for lagging replicas, using the target's `in_sync` or else replica dumps. Return None if neither can tell."""
+        limit_s = self.plan.final_wait
+        if limit_s and type(self.target).in_sync is not Target.in_sync:
+            alive = [
+                name for name in self.serving if name not in self.healer.unrecovered
+            ]  # a node that does not serve is reported separately
+            try:
+                return await wait_until_in_sync(self.target, [self.access(name) for name in alive], limit_s, self.view.say)
+            except UsageError as error:  # a bug in the target's in_sync: the other ways to wait remain
+                self.events.emit("hook-failed", {"says": f"{error.seen}; the final reads did not use it"})
+        return await wait_until_replicas_equal(self.convergence, limit_s) if limit_s and self.convergence is not None else None
+
+    async def _run_final_reads(self, interpreter: Interpreter, waited: FinalWaitResult | None) -> None:
+        """Do the final reads. If it is unknown whether the replicas had caught up, repeat reads on which nodes disagree."""
+        self._enter_phase("final")
+        final = self.workload.final()
+        if final is None:
+            return
+        if waited is None and self.plan.final_wait:
+            self.answers = FinalAnswers(self.workload.read_only - getattr(self.workload, "streams", frozenset()))
+        if getattr(self.workload, "grows", False):
+            self.extended_timeout_s = scale_limit(LARGE_READ_TIMEOUT_S)
+            interpreter.extend_timeout(self.extended_timeout_s)
+        await interpreter.run(gen.clients(final), scale_limit(FINAL_LIMIT_S))
+        if self.answers is not None and self.answers.find_disagreements():
+            waited = await repeat_final_reads(
+                self.answers, lambda reads, limit_s: interpreter.run(gen.clients(reads), limit_s), self.threads, self.plan.final_wait
+            )
+        if waited is not None:
+            self.events.emit("final-reads", msgspec.to_builtins(waited))
+
+    async def _settle_disks(self, after_s: float) -> None:
+        """Sync the disks, so that the first power cut does not lose what the set-up wrote."""
+        await asyncio.sleep(after_s)
+        with contextlib.suppress(SplitbrainError):
+            await self.cluster.plane.settle_disks()
+
+    async def _find_backends(self, after_s: float) -> None:
+        """Once the load has made its connections, find the services behind the clients' nodes, so that faults choose them too."""
+        if not get_non_target_nodes(self.cluster) or not self.driver.lines or (find := getattr(self.cluster, "backends", None)) is None:
+            return
+        await asyncio.sleep(after_s)
+        with contextlib.suppress(SplitbrainError):  # on failure they stay listed as left out
+            self.backends = await find()
+        if self.backends:
+            self.events.emit("backends", {"nodes": self.backends})
+
+    def _enter_phase(self, phase: str) -> None:
+        if PHASES.index(phase) > PHASES.index(self.current_phase):
+            self.current_phase = phase
+            self.events.phase(phase)
+
+    def _observe(self, op: Op) -> None:
+        """Handle each recorded op: update the live view, the phases around a heal, and the recorded schedule."""
+        self.view.on_op(op)
+        if op.is_client:
+            if self.answers is not None:
+                self.answers.observe(op)
+            return
+        self.nemesis_ops.append(op)
+        if self.convergence is not None:
+            self.convergence.observe(op)
+        if op.process == NEMESIS:
+            self._enter_phase("heal" if op.type == INVOKE else "settle")
+        if op.type != INVOKE and self.events.now() - self.stored_ns > STORE_EVERY_NS:
+            self._store_schedule()
+
+    def _store_schedule(self) -> None:
+        self.stored_ns = self.events.now()
+        with contextlib.suppress(OSError):  # full disk; the history has the same data
+            write_schedule(self.folder / "schedule.toml", self.driver.recorded(self.nemesis_ops, self.start_ns))
+
+    async def _ask_primaries(self) -> Sequence[str]:
+        """Return the nodes that claim to be primary now, or () if the target does not answer in time."""
+        try:
+            return list(await asyncio.wait_for(call_hook(self.target.primaries, make_target_site(self.cluster)), scale_limit(PRIMARIES_LIMIT_S)))
+        except Exception as error:  # the target's code may fail while its nodes are broken
+            log.info("primaries: %s: %s", type(error).__name__, error)
+            bug = describe_hook_bug("primaries", error)
+            if bug and not any(event["event"] == "hook-failed" and event["says"] == bug for event in self.events.seen):
+                self.events.emit("hook-failed", {"says": bug})
+            return ()
+
+    async def _watch_ready(self, node: str, interpreter: Interpreter) -> None:
+        """Notify the schedule whenever a node serves again."""
+        served = True
+        while True:
+            try:
+                serves = await asyncio.wait_for(call_hook(self.target.ready, self.access(node)), scale_limit(PRIMARIES_LIMIT_S)) is None
+            except Exception as error:  # the target's code may fail while its nodes are broken
+                log.info("ready: %s: %s: %s", node, type(error).__name__, error)
+                serves = False
+            if serves and not served:
+                interpreter.notify("ready", node)
+            served = serves
+            await asyncio.sleep(FACTS_EVERY_S)
+
+    async def _watch_primaries(self, interpreter: Interpreter) -> None:
+        """Emit an event for each change of primary, with the time for which none was seen: the observed failover time."""
+        if type(self.target).primaries is Target.primaries:
+            return
+        every_s = FACTS_EVERY_S if ("primary-changed", "") in self.driver.facts() else PRIMARIES_EVERY_S
+        known: Sequence[str] = ()
+        seen_ns = 0
+        while True:
+            found = sorted(await self._ask_primaries())
+            now = self.events.now()
+            if found and found != known:
+                self.events.emit(
+                    "primary-changed", {"primaries": found, "before": known, "unseen_s": round((now - (seen_ns or now)) / SECOND, 2)}
+                )
+                if known and set(found) - set(known):  # the first answer is not a change, nor is an old primary that steps down late
+                    interpreter.notify("primary-changed")
+                known = found
+            if found:
+                seen_ns = now
+            await asyncio.sleep(every_s)
+
+
+def pace_load(workload: Workload, rate: float, seed: int, fixed_load: bool = False) -> gen.Generator:
+    """Return the workload's operations at this rate, partly in bursts if it needs overlap. A fixed load has bursts only if essential."""
+    if any(isinstance(each, Overlap) and (each.essential or not fixed_load) for each in workload.conditions() or ()):
+        return gen.clients(stagger_in_bursts(1 / rate, workload.load(), workload.context.concurrency, seed))
+    return gen.clients(gen.stagger(1 / rate, workload.load(), seed))
+
+
+def _on_nemesis(script: list[Any]) -> gen.Generator:
+    return gen.on_threads(lambda thread: thread == NEMESIS, script)
+
+
+class _HealWorker:
+    """The worker of the main nemesis thread: it heals all faults and waits until every node serves again."""
+
+    blocking = False
+    read_only: frozenset[str] = frozenset()
+    node: str | None = None
+
+    def __init__(self, plane: FaultPlane, recover: Callable[[], Awaitable[list[dict[str, Any]]]], ready_s: float) -> None:
+        self.plane, self.recover = plane, recover
+        self.limit_s = (NEMESIS_TIMEOUT_S + ready_s) * MAX_SLOWDOWN  # its deadline: every node may need its full time to become ready
+        self.healed_s: float | None = None  # time.monotonic() when the heal finished
+        self.lost: LostError | None = None
+        self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
+
+    async def invoke(self, op: Op) -> Op:
+        """Heal everything. The completion holds the evidence for each fault that was still active."""
+        try:
+            evidence = await self.plane.heal(closing=True)
+        except LostError as error:
+            self.lost = error
+            evidence = _make_failed_heal_evidence(error.seen)
+        except (SplitbrainError, OSError, TimeoutError) as error:  # a node cannot be started: still check whether it serves
+            evidence = _make_failed_heal_evidence(str(error).partition("\n")[0] or type(error).__name__)
+        lost = await self.recover()
+        self.unrecovered = frozenset(str(each["node"]) for each in lost)
+        self.healed_s = time.monotonic()
+        value = {**op.value, "result": "healed" if evidence["healed"] else "failed", "evidence": evidence, "not_recovered": lost}
+        why = "; ".join(evidence["left"]) or None
+        return Op(-1, 0, op.process, OK if evidence["healed"] else FAIL, op.f, value, why)
+
+    def retire(self) -> None:
+        """Do nothing: a nemesis has no client to replace."""
+
+    async def close(self) -> None:
+        """Do nothing: the cluster closes the fault backend."""
+
+
+def _make_failed_heal_evidence(why: str) -> dict[str, Any]:
+    """Return the evidence for a failed heal, so that remaining damage is not blamed on the system."""
+    return {"healed": False, "left": [why], "ours": [why], "tokens": {}}

@@ -1,0 +1,317 @@
+"""Orchestrates a run in one process: starts the cluster, drives clients and faults, heals, reads the final state, and stops the cluster.
+
+Phases, deadlines and interruptions are handled here, and each step is implemented elsewhere. Everything that must outlive this process is
+written to the run folder immediately.
+
+The `phase` events are cluster-up, target-up, healthy, fault, heal, settle, final, kept (only with --keep on a local cluster) and down. A
+directed run, which replays the steps of a spec, has cluster-up, target-up, steps, final and down.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import os
+import signal
+import sys
+from collections.abc import Awaitable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, TypeVar
+
+from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
+from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, SetupError, UsageError
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.util.node_labels import label_nodes_in_error
+from splitbrain.harness.core.readiness import await_ready, find_still_down, await_recovery
+from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.run.clock_offsets import watch_clocks
+from splitbrain.harness.run.promised import update_promise
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
+from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.harness_log import start_log
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.protocols.workload import Workload
+
+T = TypeVar("T")
+FIGURES_LIMIT_S = 2.0
+UP_LIMIT_S, DOWN_LIMIT_S, FINAL_LIMIT_S, HEAL_LIMIT_S = 120.0, 90.0, 60.0, 60.0
+
+
+def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool) -> int:
+    """Run the plan in this process. Return 0 if the run completed, 130 if it was interrupted, and 2 if the cluster was lost."""
+    import uvloop
+
+    start_log(folder)
+    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        return runner.run(_Orchestrator(setup, folder, run_id, quiet).run())
+
+
+class _Orchestrator:
+    def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool) -> None:
+        self.setup, self.folder, self.run_id = setup, folder, run_id
+        plan = self.plan = setup.plan
+        self.target = setup.target
+        self.events = EventLog(folder / "events.jsonl")
+        expected = plan.expected or setup.workload.model
+        self.view = LiveView(plan, text_only=quiet or not sys.stdout.isatty(), silent=quiet, expected=expected)
+        self.events.listeners.append(self.view.on_event)
+        self.events.listeners.append(_print_warning)
+        self.stop = asyncio.Event()
+        self.not_recovered: list[str] | None = None  # None until the nodes were asked after the final heal
+        self.interrupted = self.holding = self.came_up = False
+        spec = ClusterSpec(
+            target=self.target,
+            options=self.target.opt,
+            nodes=[Node(name, i, self.target.role(i)) for i, name in enumerate(setup.nodes)],
+            run_id=run_id,
+            logs=folder / "logs",
+            work=folder / "work",
+            emit=self.events.emit,
+            say=self.view.say,
+            attach=plan.attach,
+            offline=plan.offline,
+            owner_pid=int(os.environ.get("SPLITBRAIN_OWNER_PID", os.getpid())),
+            ssh=plan.ssh,
+            keep_data=plan.keep_data,
+            needs=_list_effects(setup),
+        )
+        self.cluster = setup.cluster(spec)
+        self.running = Running(self.target, self.cluster, self.access)
+
+    async def run(self) -> int:
+        """Run all phases and return the exit code. The cluster is healed and taken down whatever happens."""
+        loop = asyncio.get_running_loop()
+        for number in (signal.SIGINT, signal.SIGTERM):
+            loop.add_signal_handler(number, self._interrupt, number)
+        code = 0
+        failed: SetupError | None = None
+        try:
+            async with self.view.display():
+                await self._run_phases()
+            if self.plan.keep and not self.interrupted and getattr(self.cluster, "holds", False):
+                await self._hold()
+        except LostError as error:
+            self.events.emit("lost", {"says": error.seen})
+            print(label_nodes_in_error(error, self.view.names), file=sys.stderr, flush=True)
+            code = EXIT_UNKNOWN
+        except SetupError as error:
+            failed = label_nodes_in_error(error, self.view.names)
+            raise
+        finally:
+            outcome = await self._tear_down()
+            if failed is not None and self.came_up:  # the message must say what happened to the cluster, not what was planned
+                failed.left = "; ".join(words for words in (failed.left, outcome) if words)
+        return EXIT_INTERRUPTED if self.interrupted else code
+
+    async def _hold(self) -> None:
+        """Keep the healed cluster up until Ctrl-C, for nodes that would exit with this process. That Ctrl-C is not an interruption."""
+        self.events.phase("kept")
+        self.holding = True
+        self.events.emit("may-exit", {"token": "kept", "nodes": self.running.names, "for_good": True})  # the user may stop them
+        print(
+            f"the cluster stays up, healed, until Ctrl-C; the verdict comes then.\n"
+            f"Meanwhile, elsewhere: splitbrain diff {self.plan.target} --run {self.folder}; splitbrain check {self.folder}",
+            file=sys.stderr,
+            flush=True,
+        )
+        await self.stop.wait()
+
+    def _interrupt(self, number: int) -> None:
+        if self.holding:
+            self.stop.set()
+            return
+        if self.interrupted:  # second signal: stop at once; the agent heals as soon as its stdin closes
+            self.view.restore()
+            print("stopped at once; faults are healed by the agent; `splitbrain heal` removes the rest", file=sys.stderr)
+            print(f"what was recorded is judged by: splitbrain check {self.folder}", file=sys.stderr, flush=True)
+            os._exit(EXIT_INTERRUPTED)
+        self.interrupted = True
+        self.events.emit("interrupted", {"signal": int(number)})
+        self.view.say("interrupted: healing, final reads, then the verdict on what was recorded; interrupt again to stop at once")
+        self.stop.set()
+
+    async def _run_phases(self) -> None:
+        from splitbrain.harness.run.load_driver import LoadDriver
+
+        plan = self.plan
+        self.events.phase("cluster-up")
+        if (slowdown := measure_slowdown()) >= 2:
+            self.view.say(f"this machine is busy: limits for starts and helpers are now {slowdown:g} times as long")
+        await self._run_with_deadline(UP_LIMIT_S, self.cluster.up(), "the cluster did not come up")
+        self.came_up = True
+        names, roles = self.running.names, self.running.roles
+        serving = serving_nodes(self.target, self.cluster)
+        if not serving:
+            message = f"no node here is one that clients of {self.target.name} talk to: {', '.join(sorted(set(roles.values())))}"
+            raise SetupError(
+                message, "nothing was run", "its `serves` says which do; attached containers have their service's name as role"
+            )
+        self.events.emit("nodes", {"nodes": names, "roles": roles, "labels": _collect_labels(self.cluster.nodes), "serving": serving})
+        if without_clients := get_non_target_nodes(self.cluster):
+            self.events.emit("apart", {"nodes": dict(without_clients)})
+            self.view.say(
+                f"no client talks to {format_exclusions(without_clients.items())}; they are partitioned too, but chosen only if a node connects to them"
+            )
+        self.events.emit("cluster", self.cluster.describe())
+        self.events.phase("target-up")
+        if not plan.attach:
+            await self._run_with_deadline(UP_LIMIT_S, self.cluster.start(names), "the services did not start")
+        else:
+            await self._preflight()
+        ready_s = float(self.target.opt["ready_timeout"]) * MAX_SLOWDOWN + 10  # a backstop: await_ready has the real limit
+        await self._run_with_deadline(
+            ready_s, await_ready(self.target, self.cluster, self.access, self.folder), "the nodes did not become ready"
+        )
+        await self._record_versions(serving)
+        await self._run_with_deadline(
+            UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"
+        )
+        workload = self.setup.make_workload(serving, self.run_id)
+        self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
+        if plan.steps:
+            await self._run_directed(serving, workload)
+            return
+        drive = LoadDriver(self.setup, self.running, workload, self.events, self.view, self.folder, self.stop)
+        clock_task = asyncio.create_task(watch_clocks(self.cluster.plane, names, self.events.emit))
+        try:
+            await drive.run(self._await_recovery)
+        finally:
+            clock_task.cancel()
+        await self._record_metrics()
+
+    async def _preflight(self) -> None:
+        """Let the target refuse an attached system, or warn, before anything is written."""
+        try:
+            warnings = await self._run_with_deadline(
+                UP_LIMIT_S, call_hook(self.target.preflight, make_target_site(self.cluster)), "the system did not answer"
+            )
+        except UsageError:
+            self._set_cluster_attribute("needs_tidying", False)  # if the login was refused, cleaning up would fail too
+            raise
+        for warning in warnings:
+            self.events.emit("warning", {"says": warning})
+
+    def _set_cluster_attribute(self, name: str, value: Any) -> None:
+        """Set an attribute of the cluster, if it has it. Only clusters that attach to a running system do."""
+        if hasattr(self.cluster, name):
+            setattr(self.cluster, name, value)
+
+    async def _run_directed(self, names: Sequence[str], workload: Workload) -> None:
+        from splitbrain.harness.run.step_runner import StepRunner
+
+        def client(node: str) -> Any:
+            return self.setup.client(self.access(node))
+
+        steps = read_steps(self.plan.steps, names)
+        await StepRunner(steps, names, workload, client, self.events, self.folder, self.view.on_op).run(self.stop)
+
+    async def _record_metrics(self) -> None:
+        """Record each node's metrics as an event, skipping nodes that do not answer."""
+        if type(self.target).figures is Target.figures:
+            return
+        for node in self.cluster.nodes:
+            with contextlib.suppress(Exception):  # only for the report, not for the verdict
+                found = await asyncio.wait_for(call_hook(self.target.figures, self.access(node.name)), scale_limit(FIGURES_LIMIT_S))
+                self.events.emit("figures", {"node": node.name, "figures": dict(found)})
+
+    async def _record_versions(self, names: Sequence[str]) -> None:
+        """Record the version that each node reports, skipping nodes that do not answer."""
+        if type(self.target).version is Target.version:
+            return
+        found = await asyncio.gather(*(self._query_version(name) for name in names))
+        self.events.emit("versions", {"nodes": {name: version for name, version in zip(names, found, strict=True) if version}})
+
+    async def _query_version(self, node: str) -> str:
+        with contextlib.suppress(Exception):  # only for the report, not for the verdict
+            return str(await asyncio.wait_for(call_hook(self.target.version, self.access(node)), scale_limit(FIGURES_LIMIT_S)))
+        return ""
+
+    async def _await_recovery(self) -> list[dict[str, Any]]:
+        lost = await await_recovery(self.target, self.cluster, self.access, self.events, self.folder / "logs")
+        self.not_recovered = [each["node"] for each in lost]
+        return lost
+
+    async def _record_serving_nodes(self) -> None:
+        """Tell an attached cluster which nodes are serving now, so that it can report those that the run leaves down."""
+        if self.plan.attach and self.not_recovered is not None:
+            down = self.not_recovered
+            with contextlib.suppress(Exception):  # the target's code may fail; then the earlier answer stands
+                down = await find_still_down(self.target, self.cluster, self.access, down)
+            self._set_cluster_attribute("serves", {node.name: node.name not in down for node in make_target_site(self.cluster).nodes})
+
+    def access(self, node: str) -> Access:
+        """Return the `Access` that this run's clients get for a node."""
+        found = next(n for n in self.cluster.nodes if n.name == node)
+        return Access(found, make_target_site(self.cluster), self.target.opt, self.plan.op_timeout)
+
+    async def _run_with_deadline(self, limit_s: float, step: Awaitable[T], message: str) -> T:
+        """Await a step. On timeout raise SetupError, starting with `message`; on an interruption raise KeyboardInterrupt."""
+        task = asyncio.ensure_future(step)
+        stopped = asyncio.ensure_future(self.stop.wait())
+        deadline = Deadline(limit_s)
+        await deadline.wait(task, stopped)
+        stopped.cancel()
+        if task.done():
+            return task.result()
+        task.cancel()
+        with contextlib.suppress(asyncio.CancelledError, Exception):
+            await task
+        if self.interrupted:
+            raise KeyboardInterrupt
+        raise SetupError(
+            f"{message} within {deadline.limit_s:g} s",
+            f"nothing was run; logs are in {self.folder / 'logs'}",
+            "read them; splitbrain doctor",
+        )
+
+    async def _tear_down(self) -> str:
+        """Take the cluster down, and return a description of what happened to it."""
+        self.events.phase("down")
+        keep = self.plan.keep and not self.interrupted
+        is_attached = bool(self.plan.attach)
+        outcome = "the containers that the run attached to stay as they were" if is_attached else "the cluster is removed"
+        if keep and not is_attached and not getattr(self.cluster, "holds", False):
+            outcome = "the cluster stays up, as --keep asks"
+        await self._record_serving_nodes()
+        deadline = Deadline(DOWN_LIMIT_S)
+        try:
+            await deadline.run(self.cluster.down(keep))
+        except TimeoutError:
+            what = "what the run had made was not removed" if is_attached else "the cluster was not removed"
+            outcome = f"{what} within {deadline.limit_s:g} s"
+            self.events.emit("not-removed", {"says": outcome})
+            self.events.emit("left-behind", {"says": f"{outcome}; run `splitbrain heal`"})
+            print(f"{outcome}.\nWay out: splitbrain heal", file=sys.stderr, flush=True)
+        except SetupError as error:
+            outcome = "see above for what is left"
+            self.events.emit("not-removed", {"says": str(error)})
+            self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal`"})
+            print(error, file=sys.stderr, flush=True)
+        self.events.phase("end")
+        left = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
+        return "; ".join(left) or outcome
+
+
+def _list_effects(setup: Setup) -> frozenset[str]:
+    """Return the effects of the plan's faults. An attached run includes those of a random mix: its cluster warns about restarts."""
+    if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
+        return setup.effects
+    driver = setup.schedule([])
+    return frozenset(driver.effects) | {driver.faults[line.fault].effect for line in driver.lines}
+
+
+def _print_warning(event: Mapping[str, Any]) -> None:
+    """Print a warning event immediately, even with --quiet: it may be a reason to interrupt the run."""
+    if event["event"] == "warning":
+        print(escape_line(f"warning: {event['says']}"), file=sys.stderr, flush=True)
+
+
+def _collect_labels(nodes: Sequence[Node]) -> dict[str, str]:
+    return {node.name: node.label for node in nodes if node.label}

@@ -1,0 +1,86 @@
+"""A cheap online check for the first certainly stale read of a register or a grow-only set.
+
+It tells someone who watches a run that an anomaly was found, before the verdict. It assumes that each value is written once, as our
+workloads do. It detects no other anomalies, and finding nothing means nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable
+from typing import Any
+
+from splitbrain.harness.history.keys import has_named_key
+from splitbrain.harness.core.op import INVOKE, OK, Op
+
+UNSUPPORTED_OPS = frozenset({"cas", "remove", "txn"})  # operations after which a key is not watched any more
+MAX_KEYS, MAX_VALUES = 2000, 2000  # limits on watched keys and on values per key, since a run may last for hours
+
+
+class _KeyState:
+    """The acknowledged writes or adds of one key."""
+
+    __slots__ = ("added", "done", "given_up", "newest")
+
+    def __init__(self) -> None:
+        self.done: dict[Hashable, int] = {}  # value -> index at which its write was acknowledged
+        self.newest = -1  # latest invocation among acknowledged writes
+        self.added = 0  # how many adds were acknowledged
+        self.given_up = False
+
+
+class StaleReadDetector:
+    """Watches all client operations in order. `first` describes the first stale read, or is ""."""
+
+    def __init__(self) -> None:
+        self.first = ""
+        self._open: dict[int | str, tuple[int, int]] = {}  # process -> (invocation index, the key's `added` or `newest` at that time)
+        self._keys: dict[Hashable, _KeyState] = {}  # least recently used first
+
+    def observe(self, op: Op) -> None:
+        """Process one recorded operation. Do nothing once a stale read was found."""
+        if self.first:
+            return
+        key, value = (op.value["key"], op.value.get("value")) if has_named_key(op.value) else (None, op.value)
+        if not isinstance(key, Hashable):
+            return
+        watched = self._get_key_state(key)
+        if op.f in UNSUPPORTED_OPS:
+            watched.given_up = True
+        if watched.given_up:
+            return
+        if op.type == INVOKE:
+            known = watched.added or watched.newest
+            self._open[op.process] = (op.index, known if op.f == "read" else 0)
+        elif (begun := self._open.pop(op.process, None)) is not None and op.type == OK:
+            self._on_ok(op, key, value, watched, *begun)
+
+    def _get_key_state(self, key: Hashable) -> _KeyState:
+        watched = self._keys[key] = self._keys.pop(key) if key in self._keys else _KeyState()
+        if len(self._keys) > MAX_KEYS:
+            _forget_half(self._keys)
+        return watched
+
+    def _on_ok(self, op: Op, key: Hashable, value: Any, watched: _KeyState, begun: int, known: int) -> None:
+        what = f" of {key}" if key is not None else ""
+        if op.f == "add":
+            watched.added += 1
+        elif op.f == "write" and isinstance(value, Hashable):
+            watched.done[value] = op.index
+            watched.newest = max(watched.newest, begun)
+            if len(watched.done) > MAX_VALUES:
+                _forget_half(watched.done)
+        elif op.f == "read" and isinstance(value, list) and watched.added:
+            if len(value) < known:
+                self.first = f"{op.time / 1e9:.1f} s: a read{what} missed {known - len(value)} acknowledged elements at least"
+        elif op.f == "read" and isinstance(value, Hashable) and watched.done:
+            # The read is stale if its value's write was acknowledged before a later write was invoked, and that one was
+            # acknowledged before the read began. None is the initial value; an unknown value gets the benefit of the doubt.
+            written = watched.done.get(value, -1 if value is None else op.index)
+            if written < known:
+                self.first = f"{op.time / 1e9:.1f} s: a read{what} returned {value!r}, which had been overwritten"
+
+
+def _forget_half(known: dict[Hashable, Any]) -> None:
+    """Remove the older half of the entries in one go, because finding only the oldest takes as long."""
+    for each in list(known)[: len(known) // 2]:
+        del known[each]

@@ -1,0 +1,129 @@
+"""Resolves a plan's names to its target, workload and cluster, and checks that they fit together.
+
+`run`, `check` and `prepare` all use this, so they reject the same mistakes. Nothing is started or opened here.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.protocols.capabilities import Bank, InteractiveTransactions, LeasedLock, Lock, PredicateInserts, RegisterTransactions, Transactions, missing, own_name
+from splitbrain.harness.core.protocols.cluster import Cluster
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.masking import MASK, find_passwords, register_secrets
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.promise import OBJECTS
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
+
+TRANSACTIONAL = (Transactions, RegisterTransactions, InteractiveTransactions, Bank, PredicateInserts)
+NO_CAPABILITY_HINT = "give its client the methods of a capability: docs/write-a-target.md"
+
+
+def make_target(plan: Plan) -> Target:
+    """Construct the plan's target with its options. Raise UsageError for an unknown option or an invalid value."""
+    cls = load_target_class(plan.target)
+    _reject_masked_options(plan)
+    register_secrets(password for value in plan.workload_options.values() for password in find_passwords(str(value)))
+    target = cls(read_target_options(cls, plan.target_options))
+    target.variables = {name: value for name, value in plan.target_options.items() if str(value).startswith("env:")}
+    return target
+
+
+def _reject_masked_options(plan: Plan) -> None:
+    """Raise UsageError for an option whose password was masked when the plan was stored."""
+    for flag, options in (("-o", plan.target_options), ("-w", plan.workload_options)):
+        for name, value in options.items():
+            if MASK in find_passwords(str(value)):
+                hint = f"export NAME=THE_WHOLE_VALUE, and add -o {name}=env:NAME" if flag == "-o" else f"add -w {name}=THE_WHOLE_VALUE"
+                raise UsageError(f"the option {name} was stored without its password: {value}", way_out=f"{hint} to `splitbrain run`")
+
+
+def load_workload_class(plan: Plan, target: type[Target] | Target) -> type[Workload]:
+    """Return the class of the plan's workload, or else of the target's first."""
+    name = plan.workload or next(iter(target.workloads), "")
+    if not name:
+        client = target.client_class() if isinstance(target, Target) else None
+        fitting = [each for each in list_registered("workloads") if client is None or supports_workload(client, each)]
+        message = f"target {target.name} names no workload of its own"
+        raise UsageError(
+            message, way_out=f"choose one that its client can serve: --workload {'|'.join(fitting)}" if fitting else NO_CAPABILITY_HINT
+        )
+    found: type[Workload] = find("workloads", name)
+    return found
+
+
+def make_workload(plan: Plan, nodes: Sequence[str], run_id: str) -> Workload:
+    """Construct a stored plan's workload in order to check its run. The target is not needed if the plan names the workload."""
+    cls = find("workloads", plan.workload) if plan.workload else load_workload_class(plan, load_target_class(plan.target))
+    return create_workload(nodes, plan, cls, read_options(cls.options, plan.workload_options, f"workload {cls.name}"), run_id)
+
+
+def create_workload(nodes: Sequence[str], plan: Plan, cls: type[Workload], options: Mapping[str, Any], run_id: str) -> Workload:
+    """Construct a workload for these nodes, the ones that clients talk to."""
+    consistency = plan.expected or cls.model
+    return cls(WorkloadContext(tuple(nodes), plan.threads(len(nodes)), f"{run_id}-", options, consistency, plan.seed))
+
+
+def check_fit(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> None:
+    """Raise UsageError, listing the workloads that would fit, if the target's client lacks what the workload needs."""
+    needs = cls.needs(options)
+    client = target.client_class()
+    if missing_methods := missing(client, needs):
+        raise UsageError(
+            f"workload {cls.name} needs the capability {needs.__name__}, but {target.name}'s client has no {', '.join(missing_methods)}",
+            way_out=f"workloads that it can serve: {', '.join(list_supported_workloads(client)) or 'none'}",
+        )
+
+
+def get_promised_model(target: Target, cls: type[Workload], options: Mapping[str, Any]) -> str:
+    """Return the model that the target promises for this workload, or "" if the workload's own is expected."""
+    if (own := target.promise(cls.name)) is not None:
+        return own.model
+    if cls.needs(options) in TRANSACTIONAL:
+        return target.model()
+    objects = target.promise(OBJECTS)
+    return objects.model if objects is not None and objects.model != Workload.model else ""
+
+
+def list_supported_workloads(client: type) -> list[str]:
+    """Return the workloads that the client supports, with an option if one is needed: `bank -w interactive=true`."""
+    found = []
+    for name in list_registered("workloads"):
+        cls: type[Workload] = find("workloads", name)
+        defaults = {key: option.default for key, option in cls.options.items()}
+        variants = {"": defaults, **{f" -w {key}=true": {**defaults, key: True} for key, default in defaults.items() if default is False}}
+        found += [name + option for option, options in variants.items() if _has_capability(client, cls.needs(options))][:1]
+    return found
+
+
+def supports_workload(client: type, name: str) -> bool:
+    """Return whether the client has the capability that this workload needs with its default options."""
+    cls: type[Workload] = find("workloads", name)
+    defaults = {key: option.default for key, option in cls.options.items()}
+    return _has_capability(client, cls.needs(defaults))
+
+
+def _has_capability(client: type, needs: type) -> bool:
+    """Return whether the client has the capability.
+
+    A `LeasedLock` has the methods of a `Lock`, but does not promise that it is released before somebody else gets it. So it counts as a
+    `Lock` only if the client has a separate method for each.
+    """
+    if missing(client, needs):
+        return False
+    return (
+        needs is not Lock
+        or bool(missing(client, LeasedLock))
+        or own_name(client, Lock, "acquire") != own_name(client, LeasedLock, "acquire")
+    )
+
+
+def load_cluster_class(name: str) -> type[Cluster]:
+    """Return the cluster's class, given its registered name."""
+    found: type[Cluster] = find("clusters", name)
+    return found

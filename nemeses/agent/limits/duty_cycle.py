@@ -1,0 +1,198 @@
+"""Slows processes without control groups, by keeping them stopped for most of each 100 ms cycle.
+
+An ordinary user may not write to control groups, but may stop and continue processes. A node that runs for a twentieth of each cycle sends
+its heartbeats as late as one that has used up its quota.
+
+A dedicated child of the agent sends the signals, so that no command can delay them. It continues all processes when the agent closes its
+pipe. If both are killed, the watchdog continues the processes recorded in the ledger.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import signal
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from ..processes.process import Process, identify_process
+from ..processes.values import ProcessValue, process_from_key, process_key
+from ..undo.changes import UNDO_FUNCTIONS
+from ..undo.kinds import Entry, register_kind
+from ..undo.ledger import Ledger
+from ..undo.shared_record import SharedRecord
+
+CYCLE_S = 0.1
+MAX_FDS = 256  # the agent has fewer descriptors open than this
+
+
+class DutyCycle(ProcessValue):
+    """The claim that a process runs only part of each cycle. Each claim requests a share; the run with the smallest sends the signals."""
+
+    name = "turns"
+    watched = False
+
+    def read(self, where: str) -> Any:
+        """Return True if the process exists."""
+        return bool(process_from_key(where))
+
+    def combine(self, was: Any, wants: list[Any]) -> Any:
+        """Return None, because there is no value to write."""
+        return None
+
+    def write(self, where: str, value: Any) -> None:
+        """Do nothing: the agent's child signals the processes."""
+
+    def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
+        """Do nothing: children do not inherit the duty cycle."""
+        return {}
+
+
+register_kind(DutyCycle())
+
+
+class SignalThrottle:
+    """Controls the child that sends the signals, and tracks the share of time that each process may run."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        self._ledger = ledger
+        self._shares: dict[Process, float] = {}
+        self._exempted: set[Process] = set()
+        self._last_sent: list[list[float]] = []
+        self._pipes: tuple[int, int, int] | None = None  # (command pipe, reply pipe, the child's pid)
+
+    def limit(self, process: Process, share: float) -> None:
+        """Let the process run for only this share of the time."""
+        self._ledger.record_change("throttle", process_key(process), self._ledger.claims.record.place)
+        self._ledger.claims.acquire("turns", {process_key(process): share})
+        self._shares[process] = share
+        self._update_child()
+
+    def release(self, process: Process) -> None:
+        """Let the process run normally."""
+        if self._shares.pop(process, None) is not None:
+            self._update_child()
+            self._ledger.claims.release("turns", [process_key(process)])
+            continue_process(process_key(process), self._ledger.claims.record.place)
+            self._ledger.record_undone("throttle", process_key(process))
+
+    def exempt(self, process: Process, on: bool) -> None:
+        """Suspend (`on`) or resume the throttling of a process, for the duration of a pause. Once suspended, the process is running."""
+        if on == (process in self._exempted):
+            return
+        (self._exempted.add if on else self._exempted.discard)(process)
+        if process in self._shares:
+            self._update_child()
+
+    def refresh(self) -> None:
+        """Update the child if another harness has stopped a process or claimed a smaller share, in which case we must not continue it."""
+        if self._shares and self._processes_to_signal() != self._last_sent:
+            self._update_child()
+
+    def _processes_to_signal(self) -> list[list[float]]:
+        """Return [pid, start time, share] for each process that this run should be signalling now."""
+        entries, run = self._ledger.claims.record.read()["things"], self._ledger.run
+        rows: list[list[float]] = []
+        for process, share in self._shares.items():
+            turns = entries.get(f"turns {process_key(process)}", {"by": {}})["by"]
+            stops = set(entries.get(f"stop {process_key(process)}", {"by": ()})["by"]) - {run}
+            is_ours = min(((each, other) for other, each in turns.items()), default=(share, run))[1] == run
+            if is_ours and not stops and process not in self._exempted:
+                rows.append([process.pid, process.started, share])
+        return rows
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the child is still running. Without it, nothing is throttled."""
+        return self._pipes is not None and os.waitpid(self._pipes[2], os.WNOHANG) == (0, 0)
+
+    def _update_child(self) -> None:
+        """Send the current list of processes to the child, starting or ending the child as needed."""
+        if self._pipes is None and self._shares:
+            self._pipes = _start_child()
+        if self._pipes is None:
+            return
+        self._last_sent = self._processes_to_signal()
+        try:
+            os.write(self._pipes[0], json.dumps(self._last_sent).encode() + b"\n")
+            os.read(self._pipes[1], 1)  # once acknowledged, the processes that left the list are running
+        except OSError:
+            pass
+        if not self._shares:
+            os.close(self._pipes[0])
+            os.close(self._pipes[1])
+            os.waitpid(self._pipes[2], 0)
+            self._pipes = None
+
+
+def continue_process(key: str, how: Any) -> None:
+    """Continue a throttled process, unless it is gone or a run has paused it. `how` is the location of the shared record."""
+    pid, started = (int(word) for word in key.split(":"))
+    if identify_process(pid) == Process(pid, started) and not SharedRecord(str(how or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]:
+        try:
+            os.kill(pid, signal.SIGCONT)
+        except ProcessLookupError:
+            pass
+
+
+UNDO_FUNCTIONS["throttle"] = continue_process
+
+
+def _start_child() -> tuple[int, int, int]:
+    (commands, write), (read, acknowledgements) = os.pipe(), os.pipe()
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
+            devnull = os.open(os.devnull, os.O_RDWR)
+            for fd in set(range(MAX_FDS)) - {commands, acknowledgements, devnull}:  # the agent's pipes must close when the agent exits
+                try:
+                    os.close(fd)
+                except OSError:
+                    continue
+            _run_cycles(commands, acknowledgements)
+            code = 0
+        finally:
+            os._exit(code)
+    os.close(commands)
+    os.close(acknowledgements)
+    return write, read, child
+
+
+def _run_cycles(commands: int, acknowledgements: int) -> None:
+    """Stop and continue the processes in every cycle until the command pipe closes, then continue them all."""
+    throttled: list[tuple[float, Process]] = []
+    partial_line = b""
+    while True:
+        start = time.monotonic()
+        _signal(throttled, signal.SIGCONT)
+        # Stop each process when its share of the cycle is over. A new command interrupts the cycle.
+        for moment in [*sorted({share for share, _ in throttled}), 1.0]:
+            if select.select([commands], [], [], max(0.0, start + moment * CYCLE_S - time.monotonic()))[0]:
+                break
+            _signal([each for each in throttled if each[0] == moment], signal.SIGSTOP)
+        else:
+            continue
+        data = os.read(commands, 1 << 20)
+        *lines, partial_line = (partial_line + data).split(b"\n")
+        if data and not lines:
+            continue
+        now = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
+        keep = {process for _, process in now}
+        _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
+        if not data:
+            return
+        os.write(acknowledgements, b"." * len(lines))
+        throttled = now
+
+
+def _signal(throttled: list[tuple[float, Process]], number: int) -> None:
+    for _, process in throttled:
+        if identify_process(process.pid) == process:
+            try:
+                os.kill(process.pid, number)
+            except ProcessLookupError:
+                continue

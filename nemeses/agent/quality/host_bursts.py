@@ -1,0 +1,164 @@
+"""Probe bursts between ssh hosts: one host's agent sends, another's checks what arrived, and the harness combines the results.
+
+`measure.py` needs both ends of a path and a single clock, but machines have separate agents and clocks. So each burst includes baseline
+probes with the mark `PASS`, which bypass our degraded links. The fastest of them gives the clock difference plus the normal delay, and that
+is subtracted from the others. Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our ports,
+that is reported. The commands call a burst a "train".
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import struct
+import time
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+from ..network.packet_sockets import SO_MARK, BYPASS_MARK
+from .measure import PROBE_INTERVAL_S, GRACE_S, PROBE_HEADER, Arrivals, Burst, open_probe_socket, is_conclusive, describe_mismatch, describe_unhealthy, transmission_time_s, burst_for
+from .quality import Quality, parse_quality
+
+TIMESTAMP = 35  # SO_TIMESTAMPNS
+BASELINE_FLAG = 1 << 31  # set in the number of a baseline probe
+INITIAL_BASELINES, BASELINE_INTERVAL = 4, 16  # the first 4 probes, and every 16th, are accompanied by a baseline probe
+ABANDONED_AFTER_S = 30.0  # after this long, whoever requested the burst is assumed to be gone
+SLACK_S = 0.005  # a probe may seem to arrive this much before it was sent, because the clock difference is estimated
+
+
+class ReceivedProbe(NamedTuple):
+    """A received probe: its number, the send time (sender's clock), the arrival time (our clock), and whether it is intact (`whole`)."""
+
+    number: int
+    sent_at: float
+    at: float
+    whole: bool
+
+
+class HostBursts:
+    """This host's ends of the current bursts, by nonce. No call waits for arrivals, so the agent can do other work meanwhile."""
+
+    def __init__(self) -> None:
+        self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}
+        self._received: dict[str, dict[int, list[ReceivedProbe]]] = {}
+        self.commands = {
+            "train-listen": lambda ask: self.listen(ask["nonce"], ask["addresses"]),
+            "train-send": lambda ask: self.send(bytes.fromhex(ask["nonce"]), ask["paths"]),
+            "train-heard": lambda ask: self.collect(ask["nonce"], ask["paths"], ask["whole"], ask["last"]),
+        }
+
+    def listen(self, nonce: str, addresses: Sequence[str]) -> dict[str, Any]:
+        """Bind a socket to each address until `collect` has a result. Return {"ports": {address: port}}, omitting those that fail."""
+        for old in [old for old, (since, _) in self._readers.items() if time.monotonic() - since > ABANDONED_AFTER_S]:
+            self._close(old)
+        readers: dict[str, socket.socket] = {}
+        self._readers[nonce], self._received[nonce] = (time.monotonic(), readers), {}
+        for address in addresses:
+            with contextlib.suppress(OSError):
+                readers[address] = open_probe_socket("", address)
+                readers[address].setsockopt(socket.SOL_SOCKET, TIMESTAMP, 1)
+        return {"ports": {address: each.getsockname()[1] for address, each in readers.items()}}
+
+    def _close(self, nonce: str) -> None:
+        self._received.pop(nonce, None)
+        for each in self._readers.pop(nonce, (0.0, {}))[1].values():
+            each.close()
+
+    def send(self, nonce: bytes, paths: Sequence[Sequence[Any]]) -> dict[str, Any]:
+        """Send a burst on each path (index, own address, peer's address, port, quality).
+
+        Return {"sent": [[index, count]], "within_s": the time after which missing probes count as lost}.
+        """
+        qualities = [parse_quality(path[4]) for path in paths]
+        bursts: list[tuple[Any, ...]] = [(*path[:4], burst_for(quality)) for path, quality in zip(paths, qualities)]
+        sent = {path[0]: 0 for path in paths}
+        writers: dict[str, socket.socket] = {}
+        try:
+            for source in {path[1] for path in paths}:
+                writers[source] = open_probe_socket("", source)
+            for number in range(max((burst.number for *_, burst in bursts), default=0)):
+                for index, source, destination, port, burst in bursts:
+                    if number < burst.number:
+                        sent[index] += _send_probe(writers[source], (destination, port), nonce, index, number, burst)
+                time.sleep(PROBE_INTERVAL_S)
+        finally:
+            for each in writers.values():
+                each.close()
+        longest = max((q.delay_ms + q.jitter_ms) / 1e3 + transmission_time_s(burst_for(q), q) for q in qualities)
+        return {"sent": [[index, number] for index, number in sent.items()], "within_s": longest + GRACE_S}
+
+    def collect(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
+        """Check the arrivals on each path (index, quality, count sent, description). Return {"paths": [[index, result of `check_burst`]]}.
+
+        With `whole`, check that the links are healthy again instead of degraded. Unless `last` is true, return no paths while probes may
+        still arrive.
+        """
+        came = self._received.get(nonce, {})
+        for reader in self._readers.get(nonce, (0.0, {}))[1].values():
+            _receive(reader, bytes.fromhex(nonce), came)
+        requests = [(index, parse_quality(quality), sent, description) for index, quality, sent, description in paths]
+        if not last and not all(_is_complete(came.get(index, ()), quality, sent) for index, quality, sent, _ in requests):
+            return {"paths": []}
+        self._close(nonce)
+        return {
+            "paths": [
+                [index, check_burst(description, quality, sent, came.get(index, ()), whole)] for index, quality, sent, description in requests
+            ]
+        }
+
+
+def _send_probe(sock: socket.socket, to: tuple[str, int], nonce: bytes, index: int, number: int, burst: Burst) -> bool:
+    """Send one probe, sometimes preceded by a baseline probe. Return False if it could not be sent."""
+    if number < INITIAL_BASELINES or not number % BASELINE_INTERVAL:
+        sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)
+        _send_datagram(sock, to, PROBE_HEADER.pack(nonce, index, number | BASELINE_FLAG, time.monotonic()))
+        sock.setsockopt(socket.SOL_SOCKET, SO_MARK, 0)
+    return _send_datagram(sock, to, PROBE_HEADER.pack(nonce, index, number, time.monotonic()).ljust(burst.size, b"\x55"))
+
+
+def _send_datagram(sock: socket.socket, to: tuple[str, int], data: bytes) -> bool:
+    try:
+        sock.sendto(data, to)
+    except OSError:  # the queue is full: it counts as not sent
+        return False
+    return True
+
+
+def _receive(ready: socket.socket, nonce: bytes, received: dict[int, list[ReceivedProbe]]) -> None:
+    while True:
+        try:
+            data, extra, _, _ = ready.recvmsg(2048, 64)
+        except OSError:  # nothing more, or an ICMP error for an earlier datagram
+            return
+        at = next((struct.unpack("=qq", value) for _, kind, value in extra if kind == TIMESTAMP), None)
+        if at is None or len(data) < PROBE_HEADER.size:
+            continue
+        mark, index, number, sent_at = PROBE_HEADER.unpack_from(data)
+        if mark == nonce:
+            received.setdefault(index, []).append(ReceivedProbe(number, sent_at, at[0] + at[1] / 1e9, not data[PROBE_HEADER.size :].strip(b"\x55")))
+
+
+def _is_complete(received: Sequence[ReceivedProbe], quality: Quality, sent: int) -> bool:
+    """Return True if all probes have arrived, and neither duplicates nor corrupted ones are expected."""
+    return not quality.duplicate and not quality.corrupt and len({each.number for each in received if each.number < BASELINE_FLAG}) >= sent
+
+
+def check_burst(between: str, quality: Quality, sent: int, came: Sequence[ReceivedProbe], whole: bool) -> dict[str, Any]:
+    """Check a burst against the quality. Return {"reached": baseline probes arrived, "why": the mismatch or "", "proof", "measured"}."""
+    baseline_delays = [each.at - each.sent_at for each in came if each.number >= BASELINE_FLAG]
+    if not baseline_delays:
+        return {"reached": False, "why": "", "proof": "rule"}
+    burst: Burst = burst_for(quality)
+    found, baseline = Arrivals(burst), min(baseline_delays)  # the difference of the clocks, plus the delay without the fault
+    found.sent = sent
+    for each in came:
+        now = each.at - baseline
+        if each.number >= BASELINE_FLAG:
+            continue
+        if not each.whole or each.number >= burst.number or not now - 60 < each.sent_at < now + SLACK_S:
+            found.broken += 1
+        else:
+            found.add(each.number, each.sent_at, now)
+    measurement = found.measurement()
+    why = describe_unhealthy(between, measurement) if whole else describe_mismatch(quality, burst, measurement)
+    return {"reached": True, "why": why, "proof": "probe" if is_conclusive(burst, quality) else "rule", "measured": measurement.summary()}

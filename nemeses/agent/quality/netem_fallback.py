@@ -1,0 +1,81 @@
+"""Degrades links with Linux's netem, and moves all of them to the userspace mechanism if netem refuses a configuration.
+
+What netem accepts depends on the Linux version. Each address pair has its own queue, and many versions refuse a queue that duplicates
+packets beside any other queue on the same port. The fault must not fail because of that.
+
+Both mechanisms take the whole set of degraded links at once, and leave nothing behind when the set is empty. The fallback keeps all links
+until none is degraded; after that, netem is tried first again.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterable
+
+from ..network.nft import AddressPair
+from .netem import Netem
+from .userspace import DegradedLink, UserspaceShaper
+
+Counts = dict[AddressPair, dict[str, int]]
+
+
+class NetemWithFallback:
+    """A mechanism that prefers netem and falls back to userspace forwarding."""
+
+    by_port = True
+
+    def __init__(self, netem: Netem, second: UserspaceShaper | None, why_no_second: str) -> None:
+        self._netem, self._fallback, self._no_fallback_reason = netem, second, why_no_second
+        self._active: Netem | UserspaceShaper = netem
+        self._earlier_counts: Counts = {}  # netem's packet counts from before the fallback took over
+
+    @property
+    def mechanism(self) -> str:
+        """The name of the mechanism in use."""
+        return self._active.mechanism
+
+    def set_degraded(self, degraded: dict[AddressPair, DegradedLink]) -> None:
+        """Replace the set of degraded pairs. Raise OSError on failure, after which no link is degraded until the next call."""
+        if self._active is self._netem:
+            try:
+                self._netem.set_degraded(degraded)
+            except OSError as error:
+                counted = self._netem.counts()
+                self._switch_to_fallback(degraded, str(error))
+                self._earlier_counts = counted
+        else:
+            self._active.set_degraded(degraded)
+            if not degraded:
+                self._active = self._netem
+        self._earlier_counts = {pair: counts for pair, counts in self._earlier_counts.items() if pair in degraded}
+
+    def _switch_to_fallback(self, degraded: dict[AddressPair, DegradedLink], refused: str) -> None:
+        self._netem.set_degraded({})
+        if self._fallback is None:
+            raise OSError(
+                f"the kernel's netem refuses these links together ({refused}), and there is no other way: {self._no_fallback_reason}"
+            )
+        try:
+            self._fallback.set_degraded(degraded)
+        except OSError as error:
+            with contextlib.suppress(OSError):
+                self._fallback.set_degraded({})
+            raise OSError(f"{refused}; {error}") from None
+        self._active = self._fallback
+
+    def set_blocked(self, pairs: Iterable[AddressPair]) -> None:
+        """Tell the fallback which pairs are blocked, so that it does not deliver their packets."""
+        if self._fallback is not None:
+            self._fallback.set_blocked(pairs)
+
+    def counts(self) -> Counts:
+        """Return the packet counters of each pair, summed over both mechanisms."""
+        found = self._active.counts()
+        for pair, before in self._earlier_counts.items():
+            totals = found.setdefault(pair, {})
+            totals.update({name: number + totals.get(name, 0) for name, number in before.items()})
+        return found
+
+    def tick(self) -> None:
+        """Renew leases. Raise OSError if the mechanism has stopped working."""
+        self._active.tick()

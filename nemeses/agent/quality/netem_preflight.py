@@ -1,0 +1,73 @@
+"""Checks that Linux's netem works, on the loopback interface of a new network namespace, before any node is touched.
+
+Linux may lack netem, tc may be too old for an argument, and a queue may accept parameters but ignore them. So each effect is measured with
+the same probe bursts as on the nodes' links. This needs unshare (CAP_SYS_ADMIN), and uses addresses in 127.0.0.0/8 as the ends of links.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import fcntl
+import os
+import socket
+import struct
+from typing import TYPE_CHECKING
+
+from ..network.netns import CLONE_NEWNET
+from ..network.ports import Port
+from ..network.probe import ProbePath
+from .measure import measure, describe_mismatch, burst_for
+from .quality import Quality
+from .userspace import DegradedLink
+
+if TYPE_CHECKING:
+    from .netem import Netem
+
+LOOPBACK = Port("lo", 1, b"")
+SIFFLAGS, UP = 0x8914, 0x1
+TRIAL_QUALITIES = (  # each group is tried at once on one port; duplication is separate, because many kernels refuse it beside others
+    (
+        Quality(delay_ms=30, jitter_ms=5),
+        Quality(loss=0.5, correlation=0.5),
+        Quality(reorder=0.5, delay_ms=10),
+        Quality(corrupt=0.5),
+        Quality(rate_kbit=10_000),
+    ),
+    (Quality(duplicate=0.5),),
+)
+
+
+def netem_unavailable_reason(way: Netem) -> str:
+    """Try out an unused Netem instance in a child process. Return "" if all effects work, otherwise the reason."""
+    read_end, write_end = os.pipe()
+    child = os.fork()
+    if child == 0:
+        os.close(read_end)
+        reason = "it was not tried to the end"
+        try:
+            reason = _try_effects(way)
+        except OSError as error:
+            reason = error.strerror or str(error)
+        finally:
+            os.write(write_end, reason.encode())
+            os._exit(0)
+    os.close(write_end)
+    with os.fdopen(read_end) as pipe:
+        reason = pipe.read()
+    os.waitpid(child, 0)
+    return reason and f"netem: {reason}"
+
+
+def _try_effects(way: Netem) -> str:
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
+        fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))
+    for qualities in TRIAL_QUALITIES:
+        paths = {ProbePath(f"127.0.1.{number}", f"127.0.2.{number}", "", ""): quality for number, quality in enumerate(qualities, 1)}
+        way.set_degraded({(path.source, path.destination): DegradedLink(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})
+        measurements, failed = measure(paths)
+        for path, quality in paths.items():
+            if why := failed.get(path) or describe_mismatch(quality, burst_for(quality), measurements[path]):
+                return why
+    return ""

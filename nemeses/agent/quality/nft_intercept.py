@@ -1,0 +1,83 @@
+"""Drops the original frames of degraded links with nft, so that only the forwarder's copies arrive.
+
+The bridge's forward chain drops the frames after the packet socket on the sender's port has seen them. The address pairs are kept in sets
+whose elements expire by themselves. They have their own table (splitbrain_RUN_held), which runs after the table of blocked links (priority
+-200), so that a blocked link still counts what it drops.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Mapping
+from typing import Any
+
+from ..network.nft import AddressPair, NftError, run_nft
+from ..network.ports import Port
+from ..undo.changes import UNDO_FUNCTIONS
+from ..undo.ledger import Ledger
+
+TABLE = """table bridge {name} {{
+  set held4 {{ type ipv4_addr . ipv4_addr; flags timeout; }}
+  set held6 {{ type ipv6_addr . ipv6_addr; flags timeout; }}
+  chain forward {{
+    type filter hook forward priority -199; policy accept;
+    ip saddr . ip daddr @held4 drop
+    ip6 saddr . ip6 daddr @held6 drop
+  }}
+}}
+"""
+
+
+def remove_table(name: str, how: Any = None) -> None:
+    """Delete our table if it exists. Raise OSError if it cannot be deleted."""
+    try:
+        run_nft(["delete", "table", "bridge", name])
+    except NftError as error:
+        if "No such file" not in str(error) and "not there" not in str(error):
+            raise OSError(str(error)) from None
+
+
+UNDO_FUNCTIONS["held"] = remove_table
+
+
+class NftInterceptor:
+    """Intercepts frames with one run's nft table, which is created on first use."""
+
+    name = "nft on the bridge"
+    sink = 0  # no redirection: the forwarder reads the frames on the sender's port
+
+    def __init__(self, run: str, lease_s: float, ledger: Ledger) -> None:
+        self.table, self.lease_s, self._ledger = f"splitbrain_{run}_held", lease_s, ledger
+        self._created = False
+
+    @property
+    def changes(self) -> list[tuple[str, str, Any]]:
+        """The ledger records (kind, key, undo data) of what is currently installed."""
+        return [("held", self.table, None)] if self._created else []
+
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
+        """Replace the set of intercepted pairs in one transaction, which also renews their leases. Raise OSError on failure."""
+        if not pairs and not self._created:
+            return
+        text = ""
+        if not self._created:
+            self._ledger.record_change("held", self.table, None)
+            self._created = True
+            text = TABLE.format(name=self.table)
+        by_family: dict[str, list[str]] = {"held4": [], "held6": []}
+        for source, destination in sorted(pairs):
+            by_family["held6" if ":" in source else "held4"].append(f"{source} . {destination} timeout {self.lease_s:g}s")
+        text += "\n".join(f"flush set bridge {self.table} {name}" for name in by_family) + "\n"
+        for name, items in by_family.items():
+            text += f"add element bridge {self.table} {name} {{ {', '.join(items)} }}\n" if items else ""
+        try:
+            run_nft(["-f", "-"], text)
+            if not pairs:
+                remove_table(self.table)
+                self._created = False
+                self._ledger.record_undone("held", self.table)
+        except NftError as error:
+            with contextlib.suppress(OSError):
+                remove_table(self.table)
+            self._created = False
+            raise OSError(str(error)) from None

@@ -1,0 +1,216 @@
+"""Drops the original frames of degraded links with tc filters, so that only the forwarder's copies arrive.
+
+Filters on the receiver's port redirect the frames to a sink: a bridge without ports, which discards them. The programs nft and tc may be
+missing, so this speaks netlink directly, and needs only common Linux features (clsact, u32, mirred).
+
+Filters have no lease, so they are recorded in the ledger. The forwarder also removes them when its pipe closes, and they disappear with
+their port.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import errno
+import hashlib
+import os
+import socket
+import struct
+from collections.abc import Mapping
+from typing import Any
+
+from ..network.netns import CLONE_NEWNET
+from ..network.nft import AddressPair
+from ..network.ports import Port, netlink_dump
+from ..undo.changes import UNDO_FUNCTIONS
+from ..undo.ledger import Ledger
+
+# Constants from linux/rtnetlink.h, linux/pkt_sched.h and linux/pkt_cls.h, without their prefixes.
+NEW_LINK, DEL_LINK, NEW_QDISC, DEL_QDISC, NEW_FILTER, DEL_FILTER, GET_FILTER = 16, 17, 36, 37, 44, 45, 46
+REQUEST, ACK, EXCLUSIVE, CREATE = 0x1, 0x4, 0x200, 0x400
+CLSACT, CLSACT_HANDLE, INGRESS, EGRESS = 0xFFFFFFF1, 0xFFFF0000, 0xFFFFFFF2, 0xFFFFFFF3
+STOLEN, EGRESS_REDIRECT, TERMINAL, NESTED = 4, 1, 1, 0x8000
+FIRST_PREFERENCE = 0x5B00  # preference (priority) of our first filter
+U32_ACTIONS = 7
+SINK_PREFIX = "sbh-"
+PROTOCOL = {4: 0x0800, 16: 0x86DD, 0: 0x0003}  # address size in bytes -> EtherType; 0 means any protocol
+
+
+def attribute(kind: int, data: bytes) -> bytes:
+    """Encode a netlink attribute."""
+    return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
+
+
+def _send_request(kind: int, flags: int, body: bytes, tolerated: tuple[int, ...] = ()) -> int:
+    """Send one netlink request. Return 0, or the error number if it is in `tolerated`; raise OSError for any other error."""
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
+        netlink.settimeout(2.0)
+        netlink.send(struct.pack("=IHHII", 16 + len(body), kind, REQUEST | ACK | flags, 1, 0) + body)
+        code = -int(struct.unpack_from("=i", netlink.recv(8192), 16)[0])
+    if code and code not in tolerated:
+        raise OSError(code, os.strerror(code))
+    return code
+
+
+def _tc_message(index: int, handle: int, parent: int, info: int) -> bytes:
+    """Encode a struct tcmsg."""
+    return struct.pack("=BBHiIII", 0, 0, 0, index, handle, parent, info)
+
+
+def _filter_info(preference: int, size: int) -> int:
+    return preference << 16 | socket.htons(PROTOCOL[size])
+
+
+def add_redirect_filter(kind: str, options: bytes, at: int, index: int, preference: int, size: int, sink: int) -> None:
+    """Add an egress filter that redirects its matches to the sink. `at` is the type of the attribute that holds the filter's actions."""
+    mirred = struct.pack("=IIiiiiI", 0, 0, STOLEN, 0, 0, EGRESS_REDIRECT, sink)
+    action = attribute(1, b"mirred\0") + attribute(2 | NESTED, attribute(2, mirred))
+    options += attribute(at | NESTED, attribute(1 | NESTED, action))
+    body = _tc_message(index, 0, EGRESS, _filter_info(preference, size)) + attribute(1, kind.encode() + b"\0") + attribute(2 | NESTED, options)
+    _send_request(NEW_FILTER, CREATE | EXCLUSIVE, body)
+
+
+def _add_u32_filter(index: int, preference: int, source: bytes, destination: bytes, sink: int) -> None:
+    """Add a u32 filter that redirects packets from `source` to `destination` to the sink."""
+    first = 12 if len(source) == 4 else 8  # offset of the source address in the IP header; the destination follows it
+    words = source + destination
+    keys = b"".join(struct.pack("=4s4sii", b"\xff" * 4, words[i : i + 4], first + i, 0) for i in range(0, len(words), 4))
+    select = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(words) // 4, 0, 0, 0, 0, 0) + keys
+    add_redirect_filter("u32", attribute(5, select), U32_ACTIONS, index, preference, len(source), sink)
+
+
+def drop_filter(index: int, preference: int, size: int) -> None:
+    """Remove one filter, if it still exists."""
+    gone = (errno.ENOENT, errno.ENODEV, errno.EINVAL)
+    _send_request(DEL_FILTER, 0, _tc_message(index, 0, EGRESS, _filter_info(preference, size)), gone)
+
+
+def undo_port(index: str, how: dict[str, Any]) -> None:
+    """Remove our filters from a port, and also its clsact qdisc if we created that and it is now empty."""
+    for preference, size in how["filters"]:
+        drop_filter(int(index), preference, size)
+    if how["made"] and not _has_filters(int(index)):
+        body = _tc_message(int(index), CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
+        _send_request(DEL_QDISC, 0, body, (errno.ENOENT, errno.ENODEV, errno.EINVAL))
+
+
+def _has_filters(index: int) -> bool:
+    """Return True if the port has any filters. Others may have added theirs to our qdisc."""
+    try:
+        return any(netlink_dump(GET_FILTER, _tc_message(index, 0, parent, 0)) for parent in (INGRESS, EGRESS))
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENODEV, errno.EINVAL):
+            return False
+        raise
+
+
+def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
+    """Create the clsact qdisc on a port if it has none, and return the undo data for `undo_port`."""
+    ledger.record_change("tc", str(index), {"made": False, "filters": []})
+    body = _tc_message(index, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
+    already_exists = _send_request(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
+    how = {"made": not already_exists, "filters": []}
+    ledger.record_change("tc", str(index), how)
+    return how
+
+
+def remove_sink(name: str, how: Any = None) -> None:
+    """Remove the sink interface, if it exists."""
+    body = struct.pack("=BxHiII", 0, 0, 0, 0, 0) + attribute(3, name.encode() + b"\0")
+    _send_request(DEL_LINK, 0, body, (errno.ENODEV,))
+
+
+UNDO_FUNCTIONS["tc"] = undo_port
+UNDO_FUNCTIONS["sink"] = remove_sink
+
+
+def make_sink(name: str, kind: str = "bridge") -> int:
+    """Create the sink interface unless it exists, and return its index."""
+    link_info = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))
+    body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + link_info  # up
+    _send_request(NEW_LINK, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
+    return socket.if_nametoindex(name)
+
+
+def sink_name(run: str) -> str:
+    """Return the name of a run's sink interface."""
+    return f"{SINK_PREFIX}{hashlib.sha256(run.encode()).hexdigest()[:10]}"
+
+
+class TcInterceptor:
+    """Intercepts frames with one run's tc filters."""
+
+    name = "tc filters on the receiver's port"
+    sink = 0  # the forwarder reads the frames on the sender's port, not on the sink
+
+    def __init__(self, run: str, ledger: Ledger) -> None:
+        self._sink, self._ledger = sink_name(run), ledger
+        self._filters: dict[AddressPair, tuple[int, int]] = {}  # pair -> (port index, filter preference)
+        self._ports: dict[int, dict[str, Any]] = {}
+        self._sink_index = 0
+
+    @property
+    def changes(self) -> list[tuple[str, str, Any]]:
+        """The ledger records (kind, key, undo data) of what is currently installed."""
+        sink = [("sink", self._sink, None)] if self._sink_index else []
+        return sink + [("tc", str(index), how) for index, how in self._ports.items()]
+
+    def set_intercepted(self, pairs: Mapping[AddressPair, Port]) -> None:
+        """Replace the set of intercepted pairs, filter by filter. Raise OSError on failure."""
+        if pairs and not self._sink_index:
+            self._ledger.record_change("sink", self._sink, None)
+            self._sink_index = make_sink(self._sink)
+        for pair in [pair for pair, (index, _) in self._filters.items() if pair not in pairs or pairs[pair].number != index]:
+            self._release(pair)
+        for pair, port in pairs.items():
+            if pair not in self._filters:
+                self._intercept(pair, port.number)
+        for index in set(self._ports) - {index for index, _ in self._filters.values()}:
+            undo_port(str(index), self._ports.pop(index))
+            self._ledger.record_undone("tc", str(index))
+        if not pairs and self._sink_index:
+            remove_sink(self._sink)
+            self._ledger.record_undone("sink", self._sink)
+            self._sink_index = 0
+
+    def _intercept(self, pair: AddressPair, index: int) -> None:
+        source, destination = (socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address) for address in pair)
+        if index not in self._ports:
+            self._ports[index] = open_port(index, self._ledger)
+        how = self._ports[index]
+        taken = {preference for preference, _ in how["filters"]}
+        preference = next(number for number in range(FIRST_PREFERENCE, 0xFFFF) if number not in taken)
+        how["filters"] = [*how["filters"], [preference, len(source)]]
+        self._ledger.record_change("tc", str(index), how)
+        self._redirect(index, preference, source, destination)
+        self._filters[pair] = (index, preference)
+
+    def _redirect(self, index: int, preference: int, source: bytes, destination: bytes) -> None:
+        _add_u32_filter(index, preference, source, destination, self._sink_index)
+
+    def _release(self, pair: AddressPair) -> None:
+        index, preference = self._filters.pop(pair)
+        size = 16 if ":" in pair[0] else 4
+        with contextlib.suppress(OSError):  # at the latest, the filter disappears with its port
+            drop_filter(index, preference, size)
+        how = self._ports[index]
+        how["filters"] = [each for each in how["filters"] if each[0] != preference]
+
+
+def tc_unavailable_reason() -> str:
+    """Try out the filters on the loopback interface of a new namespace. Return "" if they work, otherwise the reason."""
+    child = os.fork()
+    if child == 0:
+        code = 1
+        try:
+            if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+                os._exit(ctypes.get_errno() or 1)
+            _send_request(NEW_QDISC, CREATE | EXCLUSIVE, _tc_message(1, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0"))
+            _add_u32_filter(1, FIRST_PREFERENCE, bytes((198, 18, 0, 1)), bytes((198, 18, 0, 2)), make_sink("sbh"))
+            code = 0
+        except OSError as error:
+            code = error.errno or 1
+        finally:
+            os._exit(code)
+    code = os.WEXITSTATUS(os.waitpid(child, 0)[1])
+    return f"tc filters (clsact, u32, mirred): {os.strerror(code)}" if code else ""

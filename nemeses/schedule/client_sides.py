@@ -1,0 +1,36 @@
+"""Decides which side of a partition the run's clients are on.
+
+The effect of a partition depends on which nodes the clients can still reach: writes to an isolated node are lost only if someone sends them
+there. Clients appear in the blocked pairs under names of their own, like nodes, and the fault backend blocks both kinds of pair at once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients
+from splitbrain.nemeses.schedule.random_values import OneOf, alternatives
+from splitbrain.nemeses.shared.partition_shapes import Pair
+
+EVERYWHERE, TARGET, OTHERS, OWN = "all", "target", "others", "own"
+CLIENT_SIDES = (EVERYWHERE, TARGET, OTHERS, OWN)  # values of `clients_with`: which nodes the clients still reach
+
+
+def may_block_clients(params: Mapping[str, Any]) -> bool:
+    """Return True if a fault with these parameters may block clients."""
+    pairs = params.get("pairs") or ()
+    given = alternatives(params.get("clients_with", EVERYWHERE))
+    return any(value != EVERYWHERE for value in given) or (not isinstance(pairs, OneOf) and involves_clients(pairs))
+
+
+def add_clients(side: Sequence[str], others: Sequence[str], clients_with: str) -> tuple[list[str], list[str]]:
+    """Return both sides of a partition, with the clients added to the side that `clients_with` names."""
+    return [*side, *([ALL_CLIENTS] if clients_with == TARGET else [])], [*others, *([ALL_CLIENTS] if clients_with == OTHERS else [])]
+
+
+def mirror_for_clients(cut: Iterable[Pair], without: Collection[str] = ()) -> list[Pair]:
+    """Return the pairs to block so that each node's clients reach only what that node reaches. Nodes in `without` have no clients."""
+    pairs = list(cut)
+    sent = {(clients_of(a), b) for a, b in pairs if a not in without}
+    return sorted(sent | {(a, clients_of(b)) for a, b in pairs if b not in without})

@@ -1,0 +1,191 @@
+"""Node selectors: the `target` of a schedule line, which says which nodes its fault affects.
+
+A selector is resolved when the fault begins, because only then is it known which node is primary, or which nodes an earlier line affected.
+It has these forms:
+
+    one, minority, majority, all, ...   a size: that many random nodes
+    primary, primary-or-one             the nodes that claim to be primary; the latter falls back to one random node
+    role:db, n2, ["n1", "n2"]           nodes by role or by name
+    NAME                                the nodes that the line with this name affected last
+    A and B (or A, B)                   the union; a size in it is sampled from the nodes that the other parts leave
+    others of A                         all nodes except A
+    one of A                            that many of A, as in "one of others of NAME"
+
+Nodes may also be given by the user's own names (`called.py`), which `canonicalize_selector` replaces first.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from typing import Any
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.aliases import Aliases, normalize_name, resolve_name
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.nemeses.shared.partition_shapes import majority
+
+PRIMARY_QUERY_TIMEOUT_S = 2.0  # a paused node does not answer
+SIZES: Mapping[str, Callable[[int], int]] = {
+    "one": lambda n: min(1, n),
+    "minority": lambda n: majority(n) - 1,
+    "majority": majority,
+    "minority-third": lambda n: (n - 1) // 3,
+    "halves": lambda n: n // 2,
+    "all": lambda n: n,
+}
+PRIMARIES = ("primary", "primary-or-one")
+UNION_SEPARATOR = re.compile(r"\s+and\s+|\s*,\s*")
+SELECTOR_FORMS = (*SIZES, "any", *PRIMARIES, "role:NAME", "a node's name", "a list of names", "others of SPEC", "one of SPEC", "a line's name")
+
+
+class NoNodesSelected(Exception):
+    """The selector currently matches no node, so nothing is injected. The message says why."""
+
+
+def canonicalize_selector(spec: Any, known: Sequence[Aliases], lines: Collection[str] = ()) -> Any:
+    """Replace the user's own names of nodes and services by n1, n2, ..., leaving keywords and line names unchanged."""
+    if isinstance(spec, list):
+        return [key for name in spec for key in _canonical_names(name, known)]
+    if not isinstance(spec, str) or not spec or not known:
+        return spec
+    *prefixes, last = _split_selector(spec)
+    named = [key for name in last for key in ([name] if is_keyword(name) or name in lines else _canonical_names(name, known))]
+    return "".join(f"{prefix} of " for (prefix,) in prefixes) + " and ".join(dict.fromkeys(named))
+
+
+def _canonical_names(name: Any, known: Sequence[Aliases]) -> list[Any]:
+    """Return the nodes that a name refers to, or the name itself if there are none."""
+    if not isinstance(name, str):
+        return [name]
+    if name.startswith("role:"):
+        return [next((f"role:{each.group}" for each in known if normalize_name(each.group) == normalize_name(name[5:])), name)]
+    return [each.key for each in resolve_name(name, known)] or [name]
+
+
+def format_nodes(nodes: Sequence[str], known: Sequence[Aliases] = ()) -> str:
+    """Format the nodes for a message, each with the user's own name for it."""
+    aliases = {each.key: each.name for each in known if each.name != each.key}
+    return ", ".join(f"{node} ({aliases[node]})" if node in aliases else node for node in nodes) or "n1, n2, ..."
+
+
+def check_selector(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = (), known: Sequence[Aliases] = ()) -> None:
+    """Raise UsageError if a selector can never match one of these nodes.
+
+    If `nodes` is empty, they are not known yet and any name is accepted. `lines` are the names of the schedule's lines.
+    """
+    if isinstance(spec, str):
+        if spec == "":
+            return
+        *prefixes, last = _split_selector(spec)
+        unknown = [name for name in last if not _is_known(name, nodes, lines)]
+        if not unknown:
+            return
+        spec = spec if len(last) == 1 and not prefixes else unknown[0]
+    elif isinstance(spec, list) and spec and all(isinstance(name, str) and (not nodes or name in nodes) for name in spec):
+        return
+    node_list = format_nodes(nodes, known)
+    named = f"; lines are called {', '.join(lines)}" if lines else ""
+    raise UsageError(f"{where}: target {spec!r} names no node", way_out=f"nodes are {node_list}{named}; specs: {', '.join(SELECTOR_FORMS)}")
+
+
+def simplify_selector(spec: Any, nodes: int) -> str | None:
+    """Return a selector as canonical text, or None if it selects none of this many nodes. For three nodes, "minority" becomes "one"."""
+    if not isinstance(spec, str):
+        return " and ".join(spec)
+    if spec not in SIZES:
+        return spec
+    count = SIZES[spec](nodes)
+    return next(name for name in ("one", "all", *SIZES) if SIZES[name](nodes) == count) if count else None
+
+
+def is_keyword(name: str) -> bool:
+    """Return True if the name is a selector keyword, and therefore cannot be the name of a line."""
+    return name in SIZES or name in ("any", "others", "of", "and", *PRIMARIES)
+
+
+def _is_known(name: str, nodes: Sequence[str], lines: Collection[str]) -> bool:
+    known = name in SIZES or name == "any" or name in PRIMARIES or name.startswith("role:") or name in lines
+    return known or (bool(name) and (not nodes or name in nodes) and " " not in name)
+
+
+def _split_selector(spec: str) -> list[list[str]]:
+    """Split a selector into its prefixes and its names: "one of others of a and b" -> [["one"], ["others"], ["a", "b"]]."""
+    words = spec.split()
+    found: list[list[str]] = []
+    while len(words) > 2 and words[1] == "of" and (words[0] in SIZES or words[0] in ("any", "others")):
+        found.append([words[0]])
+        words = words[2:]
+    return [*found, [name.strip() for name in UNION_SEPARATOR.split(" ".join(words))]]
+
+
+async def resolve_selector(spec: Any, view: View) -> list[str]:
+    """Return the nodes that a selector currently matches. Raise NoTarget if there are none."""
+    if not isinstance(spec, str):
+        return [node for node in view.nodes if node in spec] or _raise_no_nodes(f"none of {spec} is a node")
+    *prefixes, names = _split_selector(spec)
+    chosen: set[str] = set()
+    for name in sorted(names, key=_is_random):  # sizes last, so that "primary and one" gives two nodes
+        chosen |= set(await _resolve_name(name, view, chosen))
+    selected = [node for node in view.nodes if node in chosen]
+    for (prefix,) in reversed(prefixes):
+        if prefix == "others":
+            selected = [node for node in view.nodes if node not in selected] or _raise_no_nodes(f"{spec}: there are no others")
+        else:
+            selected = _sample_nodes(view, prefix, selected) or _raise_no_nodes(f"{spec}: {prefix} of {len(selected)} nodes is no node")
+    return selected
+
+
+def _is_random(name: str) -> bool:
+    return name != "all" and (name in SIZES or name == "any")
+
+
+async def _resolve_name(name: str, view: View, taken: Collection[str]) -> list[str]:
+    nodes = list(view.nodes)
+    if name == "all":  # spared nodes (those without clients) are affected only when named
+        return [node for node in nodes if node not in view.spared] or nodes
+    if _is_random(name):
+        nodes = [node for node in nodes if node not in taken] or nodes
+        return _sample_nodes(view, name, nodes) or _raise_no_nodes(f"{name} of {len(nodes)} nodes is no node")
+    if name in PRIMARIES:
+        return await _primaries(name, view)
+    if name.startswith("role:"):
+        return [node for node in nodes if view.roles.get(node) == name[5:]] or _raise_no_nodes(f"no node has the role {name[5:]}")
+    if name in view.struck:
+        return list(view.struck[name]) or _raise_no_nodes(f"the line {name} struck no node of its own")
+    return [name] if name in nodes else _raise_no_nodes(f"{name} is no node, and no line of that name has struck yet")
+
+
+async def _primaries(spec: str, view: View) -> list[str]:
+    try:
+        found = await asyncio.wait_for(view.primaries(), scale_limit(PRIMARY_QUERY_TIMEOUT_S))
+    except TimeoutError:
+        found = []
+    primaries = [node for node in view.nodes if node in found]
+    if primaries:
+        return primaries
+    return _sample_nodes(view, "one", list(view.nodes)) if spec == "primary-or-one" else _raise_no_nodes("no node says that it is primary")
+
+
+def _sample_nodes(view: View, size: str, nodes: list[str]) -> list[str]:
+    """Sample that many of the nodes. Co-located nodes count as one, and are chosen together."""
+    if size == "all":
+        return nodes
+    candidates = [node for node in nodes if node not in view.spared] or nodes
+    groups = _groups([node for node in candidates if node not in view.linkless], view)
+    groups = groups if SIZES.get(size, SIZES["one"])(len(groups)) else _groups(candidates, view)
+    number = view.rng.randint(1, len(groups)) if size == "any" else SIZES[size](len(groups))
+    chosen = {node for group in view.rng.sample(groups, number) for node in group}
+    return [node for node in nodes if node in chosen]
+
+
+def _groups(nodes: list[str], view: View) -> list[tuple[str, ...]]:
+    """Group the nodes by co-location."""
+    group_of = {node: group for group in view.together for node in group}
+    return list(dict.fromkeys(tuple(mate for mate in nodes if mate in group_of.get(node, (node,))) for node in nodes))
+
+
+def _raise_no_nodes(why: str) -> list[str]:
+    raise NoNodesSelected(why)

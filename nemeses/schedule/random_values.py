@@ -1,0 +1,90 @@
+"""Random values in schedules: "3s..6s" is a time in that range, "0.5..2" a number, and "split|one-way" one of the alternatives.
+
+They let handwritten schedules vary as generated ones do. Each sample depends only on the seed, the line and the repetition, so the same
+seed gives the same values whatever happens during the run. Ranges are written as strings, because a list already means several nodes or
+pairs.
+"""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Any
+
+import msgspec
+
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.nemeses.schedule.times import parse_seconds
+
+RANGE_SEPARATOR = ".."
+
+
+class ValueRange(msgspec.Struct, frozen=True):
+    """An inclusive range of numbers or seconds. If `whole` is true, only integers are sampled."""
+
+    low: float
+    high: float
+    whole: bool = False
+
+
+class OneOf(msgspec.Struct, frozen=True):
+    """A random choice among the values in `of`."""
+
+    of: tuple[Any, ...]
+
+
+def sample_value(value: Any, rng: Random) -> Any:
+    """Sample a ValueRange (to three decimal places) or a OneOf. Return any other value unchanged."""
+    if isinstance(value, ValueRange):
+        return rng.randint(round(value.low), round(value.high)) if value.whole else round(rng.uniform(value.low, value.high), 3)
+    return rng.choice(value.of) if isinstance(value, OneOf) else value
+
+
+def parse_time_or_range(value: Any, failover_s: float, what: str, signed: bool = False) -> float | ValueRange:
+    """Parse a time or a range of times into seconds. Raise a UsageError that names `what` if it is invalid."""
+    if isinstance(value, ValueRange):
+        return value
+    if not (isinstance(value, str) and RANGE_SEPARATOR in value):
+        return parse_seconds(value, failover_s, what, signed)
+    low, high = (parse_seconds(part, failover_s, what, signed) for part in _split_range(value, what))
+    return _make_range(low, high, value, what)
+
+
+def parse_number_or_range(value: Any, what: str, whole: bool) -> Any:
+    """Parse a range of numbers such as "0.5..2". Return any other value unchanged, to be checked later."""
+    if not (isinstance(value, str) and RANGE_SEPARATOR in value):
+        return value
+    try:
+        low, high = (float(part) for part in _split_range(value, what))
+    except ValueError as error:
+        raise UsageError(f"{what} = {value!r} is no range of numbers", way_out=f'{what} = "0.5..2"') from error
+    return _make_range(low, high, value, what, whole and low.is_integer() and high.is_integer())
+
+
+def parse_alternatives(value: Any) -> Any:
+    """Parse alternatives such as "a|b". Return any other value unchanged."""
+    if isinstance(value, str) and "|" in value:
+        return OneOf(tuple(part.strip() for part in value.split("|")))
+    return value
+
+
+def alternatives(value: Any) -> tuple[Any, ...]:
+    """Return all alternatives of a OneOf, or a tuple with just the value itself."""
+    return value.of if isinstance(value, OneOf) else (value,)
+
+
+def upper_bound(value: Any) -> Any:
+    """Return the upper end of a range, or the value itself."""
+    return value.high if isinstance(value, ValueRange) else value
+
+
+def _split_range(value: str, what: str) -> tuple[str, str]:
+    parts = value.split(RANGE_SEPARATOR)
+    if len(parts) != 2:
+        raise UsageError(f"{what} = {value!r} is no range", way_out='write both ends: "3s..6s", "0.5..2"')
+    return parts[0].strip(), parts[1].strip()
+
+
+def _make_range(low: float, high: float, value: str, what: str, whole: bool = False) -> ValueRange:
+    if not low <= high:
+        raise UsageError(f"{what} = {value!r}: the first end is the larger one", way_out="write the smaller end first")
+    return ValueRange(low, high, whole)

@@ -1,0 +1,59 @@
+"""Detects MariaDB or MySQL in a container from its process, with its port and login.
+
+An image can have any name, but the program's name is fixed, and the common images take user, password and database from environment
+variables. The root login is preferred if its password is known. The application user that such images create may not create a database, so
+its runs use the application's database.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+from splitbrain.harness.core.protocols.containers import Container, Instance, find_option_value
+from splitbrain.targets.database import first_env
+from splitbrain.targets.mariadb.connection import PORT
+
+PROGRAMS = ("mariadbd", "mysqld")
+GALERA_PORT = 4567  # the members of a Galera cluster talk there
+BOOTSTRAP_FLAGS = ("--wsrep-new-cluster", "--wsrep_new_cluster")
+BITNAMI_BOOTSTRAP_VAR = "MARIADB_GALERA_CLUSTER_BOOTSTRAP"
+BOOTSTRAP_ROLE = "founder"  # the role of a member that bootstraps a new cluster at each start
+ROOT_PASSWORD_VARS = ("MARIADB_ROOT_PASSWORD", "MYSQL_ROOT_PASSWORD")
+ROOT_HOST_VARS = ("MARIADB_ROOT_HOST", "MYSQL_ROOT_HOST")
+RANDOM_ROOT_PASSWORD_VARS = ("MARIADB_RANDOM_ROOT_PASSWORD", "MYSQL_RANDOM_ROOT_PASSWORD")
+DATABASE_VARS = ("MARIADB_DATABASE", "MYSQL_DATABASE")
+NON_CLIENT_PORTS = (GALERA_PORT, 33060, 33061, 33062)  # Galera; MySQL's X protocol, Group Replication and admin port
+LOGIN_VARS = (("MARIADB_USER", "MARIADB_PASSWORD"), ("MYSQL_USER", "MYSQL_PASSWORD"))
+
+
+def detect_mariadb(container: Container) -> Instance | None:
+    """Return the MariaDB or MySQL server, or the Galera arbitrator, that runs in the container; None if there is none."""
+    if container.process("garbd") is not None:
+        return Instance("MariaDB", "arbitrator", serves=False, ports={"group": GALERA_PORT})
+    argv = container.process(*PROGRAMS)
+    if argv is None:
+        return None
+    words = [*container.words(), *argv]
+    is_galera = GALERA_PORT in container.ports or bool(find_option_value(words, "--wsrep-cluster-address", "--wsrep_cluster_address"))
+    default_port = PORT if PORT in container.ports else next((port for port in container.ports if port not in NON_CLIENT_PORTS), PORT)
+    port = next(
+        (text for text in (find_option_value(words, "--port", "-P"), container.env.get("MYSQL_TCP_PORT", "")) if text.isdigit()), default_port
+    )
+    is_mysql = argv[0].endswith("mysqld") and not any(name.startswith("MARIADB") for name in container.env) and not is_galera
+    return Instance(
+        "MySQL" if is_mysql else "MariaDB",
+        BOOTSTRAP_ROLE if any(word in BOOTSTRAP_FLAGS for word in container.words()) or container.env.get(BITNAMI_BOOTSTRAP_VAR) == "yes" else "",
+        ports={"client": int(port)},
+        options={**_find_login(container.env), **({"topology": "galera"} if is_galera else {})},
+    )
+
+
+def _find_login(env: Any) -> dict[str, str]:
+    password = first_env(env, ROOT_PASSWORD_VARS)
+    app_logins: Sequence[tuple[str, str]] = [(env[user], env.get(password_var, "")) for user, password_var in LOGIN_VARS if env.get(user)]
+    root_works = password and not first_env(env, RANDOM_ROOT_PASSWORD_VARS) and first_env(env, ROOT_HOST_VARS) not in ("localhost", "127.0.0.1")
+    if root_works or not app_logins:
+        return {"user": "root", "password": password}
+    database = first_env(env, DATABASE_VARS)
+    return {"user": app_logins[0][0], "password": app_logins[0][1], **({"database": database} if database else {})}

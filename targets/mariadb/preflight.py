@@ -1,0 +1,280 @@
+"""The preflight check of a running MariaDB or MySQL: roles, existing data, and the faults that could destroy it.
+
+A run in a user's project must not lose existing data, and must not begin if the system is already broken. Only variables, SHOW statements
+and information_schema are read.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import shlex
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
+from splitbrain.targets.mariadb.client import configure_session
+from splitbrain.targets.mariadb.group import Member, read_member
+from splitbrain.targets.mariadb.topology import read_galera_status, read_replica_status, connect
+from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
+from splitbrain.targets.mariadb.variables import is_on, normalize, read_variables
+from splitbrain.targets.mariadb.connection import MariadbConnection
+from splitbrain.targets.preflight_errors import AccessError
+from splitbrain.targets.sql.client import SCHEMA_PREFIX
+from splitbrain.targets.sql.tls import explain_tls_error
+
+QUERY_TIMEOUT_S, FACTS_TIMEOUT_S = 3.0, 10.0
+SYSTEM_DATABASES = ("mysql", "sys", "information_schema", "performance_schema")
+STOPPING_FAULTS = ("kill", "restart", "stop", "memory")  # faults that stop a server
+STATE_SQL = """select @@version, @@global.read_only, @@global.innodb_flush_log_at_trx_commit, @@global.log_bin, @@global.sync_binlog,
+@@global.innodb_doublewrite"""
+USER_TABLES_SQL = f"""from information_schema.tables where table_type = 'BASE TABLE'
+and table_schema not in {SYSTEM_DATABASES} and '{SCHEMA_PREFIX}' not in (left(table_schema, {len(SCHEMA_PREFIX)}), left(table_name, {len(SCHEMA_PREFIX)}))"""
+GRANT_PATTERN = re.compile(r"GRANT (.*?) ON [`\"']?(.*?)[`\"']?\.\* TO ")
+SUSPECT_TIMEOUT_PATTERN = re.compile(r"evs\.suspect_timeout = PT([\d.]+)S")
+
+
+class ServerState(NamedTuple):
+    """The state and settings of one server.
+
+    flush        innodb_flush_log_at_trx_commit
+    logs         the binary log is on; `syncs_log`: it is synced at each commit
+    whole_pages  the doublewrite buffer can repair torn pages
+    member       its Galera status variables; `group`: its view of a MySQL replication group
+    source       its replica status; None if the user may not read it
+    suspect_s    the seconds after which Galera suspects a silent member
+    usable       the existing databases in which the user may create tables
+    """
+
+    version: str
+    read_only: bool
+    flush: int
+    logs: bool
+    syncs_log: bool
+    whole_pages: bool
+    member: Mapping[str, str]
+    source: Mapping[str, Any] | None
+    may_write: bool
+    suspect_s: float
+    group: Member | None = None
+    snapshot_isolation: bool = False
+    usable: tuple[str, ...] = ()
+
+    @property
+    def follows(self) -> bool:
+        """True for a replica, a secondary, or a member that has lost its group."""
+        return bool(self.read_only or (self.group.problem if self.group else self.source))
+
+    @property
+    def cluster_id(self) -> str:
+        """The id that all members of its cluster share; "" if it is in none."""
+        return self.group.group if self.group else self.member.get("wsrep_cluster_state_uuid", "")
+
+    @property
+    def role(self) -> str:
+        """Its role, as `splitbrain look` shows it."""
+        if self.member or (self.group and not self.group.single_primary):
+            return "member"
+        return "primary" if not self.follows else "secondary" if self.group else "replica"
+
+
+async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
+    """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
+    answers = await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes))
+    states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
+    primaries = [node for node in nodes if not states[node.name].follows]
+    if len({states[node.name].cluster_id or node.name for node in primaries}) > 1:
+        message = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
+        raise UsageError(message, "nothing was touched", "test one: --service")
+    if primaries:
+        _check_privileges(primaries[0], states[primaries[0].name], options)
+    in_galera, members = any(each.member for each in answers), [each.group for each in answers if each.group]
+    is_group = in_galera or bool(members)
+    existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
+    candidate_faults = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
+    destructive = (
+        _find_destructive_faults([states[node.name] for node in primaries], is_group, [node for node in site.nodes if _is_bootstrap_node(node)])
+        if existing_data
+        else {}
+    )
+    expel_s = [member.expel_s for member in members] + [each.suspect_s + 1 for each in answers if each.member]
+    return Survey(
+        roles={name: each.role for name, each in states.items()},
+        versions={name: re.split("[-+]", each.version)[0] for name, each in states.items()},
+        failover_s=max(expel_s, default=None),
+        holds=existing_data,
+        losing=destructive,
+        trouble=_find_problem(nodes, states, primaries, in_galera) or _describe_missing_members(states.values(), len(site.nodes)),
+        # such a server loses acknowledged writes when it is killed
+        workload="set" if any(states[node.name].flush == 0 for node in primaries) else "",
+        faults=tuple(kind for kind in candidate_faults if kind not in destructive),
+    )
+
+
+async def read_facts(site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the facts about the servers that promises depend on. Raise the same errors as `inspect_mariadb`."""
+    nodes = serving_nodes(site)
+    answers = await asyncio.gather(*(_inspect_server(node, site, options, FACTS_TIMEOUT_S) for node in nodes))
+    for node, each in zip(nodes, answers, strict=True):
+        if not each.follows:
+            _check_privileges(node, each, options)
+    facts: dict[str, Any] = {"product": "mariadb" if "MariaDB" in answers[0].version else "mysql", "cluster": "none"}
+    if not options["innodb_snapshot_isolation"]:
+        facts["innodb_snapshot_isolation"] = "on" if all(each.snapshot_isolation for each in answers) else "off"
+    if any(each.member for each in answers):
+        facts["cluster"] = "galera"
+    elif member := next((each.group for each in answers if each.group), None):
+        facts["cluster"] = "single-primary" if member.single_primary else "multi-primary"
+        if not member.can_wait:
+            facts["group_replication_consistency"] = "eventual"
+    return facts
+
+
+def _check_privileges(node: Node, server: ServerState, options: Mapping[str, Any]) -> None:
+    """Raise AccessError if the user cannot create the run's tables."""
+    database, node_name = options.get("database"), display_name(node)
+    if server.may_write:
+        return
+    if server.usable:
+        hint = f"add -o {shlex.quote(f'database={server.usable[0]}')}: the run creates its tables there, and drops them at the end"
+    else:
+        hint = "export MYSQL_PWD=…; add -o user=root -o password=env:MYSQL_PWD, or another user who may create a database"
+        hint += "; leave out -o database" if database else ""
+    message = f"has no database {database!r} in which this user may create tables" if database else "lets this user create no database"
+    raise AccessError(f"{node_name} {message}", "nothing was touched", hint)
+
+
+async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any], timeout_s: float = QUERY_TIMEOUT_S) -> ServerState:
+    node_name = display_name(node)
+    access = Access(node, site, options, timeout_s)
+    try:
+        async with connect(access) as connection:
+            await configure_session(connection, access)
+            return await _read_state(connection, options.get("database", ""))
+    except (Definite, Indefinite, OSError) as error:
+        if refusal := explain_tls_error(node_name, error, options) or _explain_refusal(node_name, error, options):
+            refusal.way_out += "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
+            raise refusal from error
+        text = str(error).removeprefix("not sent: ")
+        raise SetupError(f"{node_name} does not answer: {text}", "nothing was touched", f"docker logs {node_name}") from error
+
+
+async def _read_state(connection: MariadbConnection, database: str) -> ServerState:
+    member, state = await read_galera_status(connection), (await connection.ask(STATE_SQL))[0]
+    grants = [text for (text,) in await connection.ask("show grants")]
+    names = [name for (name,) in await connection.ask("show databases") if name not in SYSTEM_DATABASES]
+    usable = tuple(name for name in names if any(_allows_create(grant, name) for grant in grants))
+    return ServerState(
+        version=str(state[0]),
+        read_only=is_on(state[1]),
+        flush=int(state[2]),
+        logs=is_on(state[3]),
+        syncs_log=int(state[4]) == 1,
+        whole_pages=normalize(state[5]) in ("ON", "DETECT_AND_RECOVER"),  # DETECT_ONLY and FAST do not repair a torn page
+        member=member,
+        source=await read_replica_status(connection),
+        may_write=database in usable if database else any(map(_allows_create, grants)),
+        suspect_s=await _read_suspect_timeout(connection) if member else 0.0,
+        group=await read_member(connection),
+        snapshot_isolation=any(map(is_on, (await read_variables(connection, "innodb_snapshot_isolation")).values())),
+        usable=usable,
+    )
+
+
+def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
+    """Return an error with a hint if the server refused the login or a setting; None for any other error."""
+    text = str(error).removeprefix("not sent: ")
+    if text.startswith(("1045", "1698", "1130")):
+        message = f"{'refuses the login' if options['password'] else 'wants a password, and none was found'}: {text[5:]}"
+        hint = "export MYSQL_PWD=…; add -o user=NAME -o password=env:MYSQL_PWD"
+        if options.get("cert"):  # REQUIRE X509, SUBJECT and ISSUER have no error of their own
+            message += "; it answers the same if the account requires another client certificate"
+        elif text.startswith("1045"):
+            message += "; it answers the same if it wants a client certificate or TLS"
+            hint += "; for a certificate: -o cert=FILE -o key=FILE, and -o ca=FILE to verify the server; for TLS alone: -o tls=true"
+    elif text.startswith("1193"):
+        message, hint = f"does not have a setting that -o asks for: {text[5:]}", "leave it out"
+        hint += "; to prevent lost updates without it: -o isolation=serializable" if "snapshot_isolation" in text else ""
+    else:
+        return None
+    return AccessError(f"{node_name} {message}", "nothing was touched", hint)
+
+
+async def _read_suspect_timeout(connection: MariadbConnection) -> float:
+    """Return the seconds after which Galera suspects a silent member."""
+    found = SUSPECT_TIMEOUT_PATTERN.search(str((await connection.ask("select @@global.wsrep_provider_options"))[0][0]))
+    return float(found[1]) if found else 5.0
+
+
+def _allows_create(grant: str, database: str = f"{SCHEMA_PREFIX}x") -> bool:
+    """Return whether a line of SHOW GRANTS lets the user create this database (by default a run's) and tables in it."""
+    found = GRANT_PATTERN.match(grant)
+    if found is None or not re.search(r"ALL PRIVILEGES|\bCREATE(,|$)", found[1]):
+        return False
+    pattern = "".join(
+        ".*" if each == "%" else "." if each == "_" else re.escape(each) for each in re.split(r"([%_])", found[2].replace("\\", ""))
+    )
+    return found[2] == "*" or re.fullmatch(pattern, database) is not None
+
+
+async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, Any]) -> str:
+    """Describe the tables that do not belong to a run, with their estimated row count."""
+    async with connect(Access(node, site, options, QUERY_TIMEOUT_S)) as connection:
+        tables, rows = (await connection.ask(f"select count(*), coalesce(sum(table_rows), 0) {USER_TABLES_SQL}"))[0]
+    return f"{tables} table{'s' * (tables > 1)} with about {rows} rows" if tables else ""
+
+
+def _is_bootstrap_node(node: Node) -> bool:
+    return node.instance is not None and node.instance.role == BOOTSTRAP_ROLE
+
+
+def _find_destructive_faults(primaries: Sequence[ServerState], is_group: bool, bootstrap_nodes: Sequence[Node]) -> dict[str, str]:
+    """Return kind of fault -> the damage that it could do to existing data."""
+    found: dict[str, str] = {}
+    if is_group:
+        found = dict.fromkeys(STOPPING_FAULTS, "if all members end at once, somebody must begin the cluster anew by hand")
+    if any(each.group and not each.group.rejoins for each in primaries):
+        found |= dict.fromkeys(("partition", "pause"), "an expelled member stays out of the group (group_replication_autorejoin_tries)")
+    if bootstrap_nodes:
+        found = dict.fromkeys(
+            STOPPING_FAULTS, f"{display_names(bootstrap_nodes)} begins a new cluster at each start, and does not come back to this one"
+        )
+    if any(each.flush == 0 for each in primaries):
+        found |= dict.fromkeys((*STOPPING_FAULTS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second")
+    if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
+        found["power"] = "commits do not wait for the disk: a power cut loses the last ones (innodb_flush_log_at_trx_commit, sync_binlog)"
+    if not all(each.whole_pages for each in primaries):
+        found["power"] = "innodb_doublewrite is off: after a power cut the database may be unusable"
+    return found
+
+
+def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], primaries: Sequence[Node], is_group: bool) -> str:
+    """Return why the system is already broken, or "" if it is healthy."""
+    if is_group:
+        lost = [node for node in nodes if states[node.name].member.get("wsrep_local_state_comment", "Synced") != "Synced"]
+        if lost:
+            return f"{display_names(lost)} is not in step with the cluster"
+    if lost_members := [f"{display_name(node)} {group.problem}" for node in nodes if (group := states[node.name].group) and group.problem]:
+        return "; ".join(lost_members)
+    if not primaries:
+        return "no node is the primary"
+    if not_replicating := [node for node in nodes if states[node.name].follows and not _is_replicating(states[node.name])]:
+        return f"{display_names(not_replicating)} does not receive what the primary writes"
+    return ""
+
+
+def _describe_missing_members(states: Iterable[ServerState], local_count: int) -> str:
+    """Return a message if the cluster has more members than run here (others run elsewhere, or have just stopped), else ""."""
+    size = max((each.group.size if each.group else int(each.member.get("wsrep_cluster_size", 0)) for each in states), default=0)
+    return f"the cluster has {size} members, and {local_count} of them run here" if size > local_count else ""
+
+
+def _is_replicating(server: ServerState) -> bool:
+    """Return False only if a replica is known not to be replicating."""
+    if server.member or server.group or server.source is None:
+        return True
+    return server.source.get("Slave_IO_Running") == "Yes" == server.source.get("Slave_SQL_Running")

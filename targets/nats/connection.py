@@ -1,0 +1,224 @@
+"""A connection to a NATS server through nats-py, and the classification of errors as definite or indefinite.
+
+Reconnects are off, because after one the library resends what it had buffered. The library's `fetch` is not used, because it leaves pull
+requests behind that take messages later. JetStream's API is called directly, as JSON requests with one reply each.
+
+DEFINITE_ERRORS lists the errors that guarantee that nothing was stored. After any other error the outcome is unknown.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import importlib
+import json
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
+from splitbrain.targets.tls import build_context
+
+ERRORS_URL = "https://docs.nats.io/reference/jetstream/errors/"
+REPLIES_URL = "https://docs.nats.io/learn/resilient-clients/request-reply-resilience"
+DEFINITE_ERRORS: Mapping[int, tuple[str, str]] = {  # error code -> (why the request had no effect, the source)
+    503: ("no stream listens on the subject, so nobody got the message", REPLIES_URL),
+    10008: ("there is no leader that could decide about streams", ERRORS_URL),
+    10014: ("the consumer does not exist", ERRORS_URL),
+    10037: ("there is no such message", ERRORS_URL),
+    10054: ("the message is too large to be stored", ERRORS_URL),
+    10056: ("a stream was to be made under another name than the request's", ERRORS_URL),
+    10059: ("the stream does not exist", ERRORS_URL),
+    10060: ("the subject belongs to another stream than the expected one", ERRORS_URL),
+    10071: ("the subject has another last message than the expected one", ERRORS_URL),
+    10164: ("the subject has another last message than the expected one", ERRORS_URL),
+}
+"""Missing on purpose: 10077 (storing failed) and 10023 (no resources) may come after other replicas have stored the message."""
+
+NOT_FOUND_CODES = (503, 10014, 10059)
+NO_RESPONDERS_MESSAGE, CLOSED_MESSAGE = "nobody listens there: no stream, or none with a leader", "not sent: the connection had ended"
+PERMISSION_DENIED_PATTERN = re.compile(r'publish to "(.+)"', re.IGNORECASE)
+NS_PER_S, PULL_MARGIN_S, CLOSE_TIMEOUT_S = 1_000_000_000, 0.3, 1.0
+
+
+class ConnectionClosed(ConnectionError):
+    """Nothing was sent because the connection is closed. It is not a Definite, because after one of those the client would be reused."""
+
+
+class Refused(Definite):
+    """An error listed in DEFINITE_ERRORS. `code` is JetStream's error code, or 503 if there are no responders."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(text)
+        self.code = code
+
+
+def load_library() -> Any:
+    """Return the client library nats-py. Raise UsageError if it is not installed."""
+    return import_library("nats", library_name="nats-py", requirement="nats-py", target="nats")
+
+
+def classify_error(error: Mapping[str, Any]) -> Refused | Indefinite:
+    """Return Refused if the error in a response guarantees that the request had no effect, else Indefinite."""
+    code, text = int(error.get("err_code", 0)), f"{error.get('description')} ({error.get('err_code')})"
+    return Refused(code, text) if code in DEFINITE_ERRORS else Indefinite(text)
+
+
+async def read_info_message(address: tuple[str, int], limit_s: float) -> dict[str, Any]:
+    """Return the INFO message that a server sends to every new connection: name, version, cluster, and whether it has JetStream."""
+    async with asyncio.timeout(limit_s):
+        reader, writer = await asyncio.open_connection(*address)
+        try:
+            line = await reader.readline()
+        finally:
+            writer.close()
+    if not line.startswith(b"INFO "):
+        raise Definite("it does not greet as a NATS server does")
+    fields: dict[str, Any] = json.loads(line[5:])
+    return fields
+
+
+class NatsConnection:
+    """A connection. Requests raise Definite or ConnectionClosed if they had no effect, and Indefinite if that is unknown."""
+
+    def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
+        self._library = load_library()
+        self._errors = importlib.import_module("nats.errors")
+        self.address, self.options, self.timeout_s = address, options, timeout_s
+        self._connection: Any = None
+        self._closed: asyncio.Event = asyncio.Event()
+        self._first_error = ""
+        self._denials: dict[str, asyncio.Future[str]] = {}  # subject of a pending request -> its permission error
+
+    async def open(self) -> NatsConnection:
+        """Connect and log in."""
+        host, port = self.address
+        connection = self._library.NATS()
+        options: dict[str, Any] = {
+            "servers": [f"nats://[{host}]:{port}" if ":" in host else f"nats://{host}:{port}"],
+            "allow_reconnect": False,
+            "max_reconnect_attempts": 1,  # 0 would mean unlimited
+            "reconnect_time_wait": 0,
+            "connect_timeout": self.timeout_s,
+            "error_cb": self._on_error,
+            "closed_cb": self._on_closed,
+            "user": self.options.get("user") or None,
+            "password": self.options.get("password") or None,
+            "token": self.options.get("token") or None,
+        }
+        if (context := build_context(self.options)) is not None:
+            options["tls"] = context
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                await connection.connect(**options)
+        except (self._errors.Error, OSError) as error:  # a TimeoutError is an OSError
+            with contextlib.suppress(Exception):
+                await connection.close()
+            raise Definite(f"not sent: {self._first_error or _format_error(error)}") from error
+        self._connection = connection
+        return self
+
+    async def _on_error(self, error: Exception) -> None:
+        """Handle an error that the library does not attribute to a request: a connection error, or a permission violation."""
+        text = _format_error(error)
+        self._first_error = self._first_error or text
+        waiting = self._denials.get(found[1].lower()) if (found := PERMISSION_DENIED_PATTERN.search(text)) else None
+        if waiting is not None and not waiting.done():
+            waiting.set_result(text)
+
+    async def _on_closed(self) -> None:
+        self._closed.set()
+
+    async def ask(self, subject: str, payload: bytes = b"", headers: Mapping[str, str] | None = None) -> Any:
+        """Send a request and return the reply."""
+        return await self._await_reply(subject, lambda: self._connection.request(subject, payload, timeout=self.timeout_s, headers=headers))
+
+    async def next(self, consumer: str, wait_s: float) -> Any:
+        """Return the next message of a pull consumer (STREAM.CONSUMER), or None if none arrives within wait_s."""
+        delivery, inbox = asyncio.get_running_loop().create_future(), str(self._connection.new_inbox())
+        subject, request = f"$JS.API.CONSUMER.MSG.NEXT.{consumer}", {"batch": 1, "expires": round(wait_s * NS_PER_S)}
+
+        async def on_message(message: Any) -> None:
+            if not delivery.done():
+                delivery.set_result(message)
+
+        async def exchange() -> Any:
+            await self._connection.publish(subject, json.dumps(request).encode(), reply=inbox)
+            return await asyncio.wait_for(delivery, wait_s + PULL_MARGIN_S)
+
+        subscription = await self.subscribe(inbox, on_message)  # the library's `request` would ignore a message with the stream's subject
+        try:
+            message = await self._await_reply(subject, exchange)
+        finally:
+            await self.unsubscribe(subscription)
+        status = (message.headers or {}).get("Status")
+        if status == "503":
+            raise Refused(503, NO_RESPONDERS_MESSAGE)
+        return None if status else message
+
+    async def _await_reply(self, subject: str, exchange: Callable[[], Awaitable[Any]]) -> Any:
+        """Run an exchange until it completes, is denied, or the connection closes. Return its reply, or raise the classified error."""
+        if self._closed.is_set():
+            raise ConnectionClosed(CLOSED_MESSAGE)
+        denied = self._denials.setdefault(subject.lower(), asyncio.get_running_loop().create_future())
+        reply, closed = asyncio.ensure_future(exchange()), asyncio.ensure_future(self._closed.wait())
+        try:
+            await asyncio.wait({reply, closed, denied}, return_when=asyncio.FIRST_COMPLETED)
+            if denied.done():
+                raise Definite(denied.result())
+            if not reply.done():
+                raise Indefinite("the connection ended before the answer came")
+            return reply.result()
+        except self._errors.NoRespondersError as error:
+            raise Refused(503, NO_RESPONDERS_MESSAGE) from error
+        except self._errors.ConnectionClosedError as error:
+            raise ConnectionClosed(CLOSED_MESSAGE) from error
+        except (self._errors.Error, TimeoutError) as error:
+            raise Indefinite(_format_error(error)) from error
+        finally:
+            reply.cancel()
+            closed.cancel()
+            self._denials.pop(subject.lower(), None)
+
+    async def api(self, verb: str, request: Mapping[str, Any] | None = None) -> dict[str, Any]:
+        """Call JetStream's API and return the decoded response."""
+        return _decode_response(await self.ask(f"$JS.API.{verb}", json.dumps(request).encode() if request is not None else b""))
+
+    async def publish(self, subject: str, value: Any, last: int | None = None) -> int:
+        """Store a value as JSON, and return its sequence number. If `last` is given, the subject's last message must have that number."""
+        headers = None if last is None else {"Nats-Expected-Last-Subject-Sequence": str(last)}
+        return int(_decode_response(await self.ask(subject, json.dumps(value).encode(), headers))["seq"])
+
+    async def subscribe(self, subject: str, take: Callable[[Any], Awaitable[None]]) -> Any:
+        """Pass every message on a subject to the callback, and return the subscription."""
+        try:
+            return await self._connection.subscribe(subject, cb=take)
+        except self._errors.ConnectionClosedError as error:
+            raise ConnectionClosed(CLOSED_MESSAGE) from error
+
+    async def unsubscribe(self, subscription: Any) -> None:
+        """End a subscription, if it has not ended with the connection."""
+        with contextlib.suppress(self._errors.Error):
+            await subscription.unsubscribe()
+
+    def new_inbox(self) -> str:
+        """Return a new unique subject for replies."""
+        return str(self._connection.new_inbox())
+
+    async def close(self) -> None:
+        """Close the connection, without waiting long for a server that does not answer."""
+        if self._connection is not None:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self._connection.close(), CLOSE_TIMEOUT_S)
+
+
+def _decode_response(message: Any) -> dict[str, Any]:
+    fields: dict[str, Any] = json.loads(message.data)
+    if "error" in fields:
+        raise classify_error(fields["error"])
+    return fields
+
+
+def _format_error(error: Exception) -> str:
+    return str(error).strip().removeprefix("nats: ") or ("timeout" if isinstance(error, TimeoutError) else type(error).__name__)

@@ -1,0 +1,35 @@
+"""Detects a NATS server in a container from its process, with its ports and login.
+
+An image can have any name, but the program's name is fixed. The login comes from the server's flags, else from the container's environment
+variables, to which configuration files usually refer.
+"""
+
+from __future__ import annotations
+
+import re
+
+from splitbrain.harness.core.protocols.containers import Container, Instance, find_option_value
+from splitbrain.targets.database import first_env
+from splitbrain.targets.nats.topology import PORT
+
+PROGRAM = "nats-server"
+USER_VARS = ("NATS_USER", "NATS_USERNAME", "NATS_CLIENT_USER")
+PASSWORD_VARS = ("NATS_PASSWORD", "NATS_PASS", "NATS_CLIENT_PASSWORD")
+TOKEN_VARS = ("NATS_TOKEN", "NATS_AUTH_TOKEN")
+
+
+def detect_nats(container: Container) -> Instance | None:
+    """Return the NATS server that runs in the container, or None."""
+    argv = container.process(PROGRAM)
+    if argv is None:
+        return None
+    words = [*argv, *container.words()]
+    default_port = PORT if PORT in container.ports else (*container.ports, PORT)[0]
+    port = next((text for text in (find_option_value(words, "-p", "--port", "-port"),) if text.isdigit()), str(default_port))
+    routes = re.search(r":(\d+)$", find_option_value(words, "--cluster", "-cluster", "--cluster_listen", "-cluster_listen"))
+    options = {
+        "user": find_option_value(words, "--user", "-user") or first_env(container.env, USER_VARS),
+        "password": find_option_value(words, "--pass", "-pass") or first_env(container.env, PASSWORD_VARS),
+        "token": find_option_value(words, "--auth", "-auth") or first_env(container.env, TOKEN_VARS),
+    }
+    return Instance("NATS", ports={"client": int(port), **({"routes": int(routes[1])} if routes else {})}, options=options)

@@ -1,0 +1,190 @@
+"""The preflight check of a running NATS: its servers, existing streams, and the faults that could damage them.
+
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. Only INFO messages and
+JetStream API requests that change nothing are used.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import socket
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.targets.database import display_name, serving_nodes
+from splitbrain.targets.nats import streams
+from splitbrain.targets.nats.topology import PORT, read_server_info, connect
+from splitbrain.targets.nats.connection import Refused
+from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
+from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, uses_tls
+
+QUERY_TIMEOUT_S = 3.0
+RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
+MIB = 1 << 20
+RESERVE_SHARE, MAX_RESERVE, WARN_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
+CAS_FIXED_IN = (2, 9, 21)
+STREAM_NAME_MISMATCH = 10056  # the error code for a create request whose name differs from its subject's; nothing is created
+
+
+async def inspect_nats(site: Site, options: Mapping[str, Any]) -> Survey:
+    """Query all servers. Raise UsageError for a refused login, several systems or no JetStream; SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
+    server_infos = dict(
+        zip([node.name for node in nodes], await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True)
+    )
+    _check_single_cluster(nodes, server_infos)
+    _check_tls(display_name(nodes[0]), server_infos[nodes[0].name], options)
+    existing, account = await _inspect_account(nodes[0], site, options)
+    user_streams = [each for each in existing if streams.run_of_stream(each["config"]["name"]) is None]
+    if overlapping := [
+        each["config"]["name"] for each in user_streams if any(map(streams.overlaps_run_subjects, each["config"].get("subjects") or ()))
+    ]:
+        message = f"the stream {overlapping[0]} takes messages of subjects that a run needs, so a run can make no stream of its own"
+        raise UsageError(message, "nothing was touched", "log in to another account of the same servers: -o user=NAME -o password=env:NAME")
+    non_empty = [each for each in user_streams if each["state"]["messages"]]
+    destructive = _find_destructive_faults(non_empty)
+    report = Survey(
+        roles=dict.fromkeys(server_infos, "server"),
+        versions={name: each["version"] for name, each in server_infos.items()},
+        holds=f"{format_count(sum(each['state']['messages'] for each in non_empty), 'message')} in {format_count(len(non_empty), 'stream')}"
+        if non_empty
+        else "",
+        losing=destructive,
+        trouble=_find_problem(user_streams, {each["server_name"] for each in server_infos.values()}),
+        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+    )
+    report = report._replace(warnings=list_version_warnings(report.versions.values()))
+    return _add_limits(report, account, streams.count_replicas(site, options))
+
+
+def list_version_warnings(versions: Collection[str]) -> tuple[str, ...]:
+    """Return a warning if a cluster has a server whose compare-and-set is not atomic, since the anomaly then looks like something else."""
+    affected = [version for version in versions if tuple(map(int, re.findall(r"\d+", version)[:3])) < CAS_FIXED_IN]
+    if not affected or len(versions) == 1:
+        return ()
+    return (
+        f"NATS {affected[0]} can accept two concurrent compare-and-sets of one revision, and confirmed reads use them, so this can also "
+        "show as a stale read. Fixed in 2.9.21: https://github.com/nats-io/nats-server/issues/4320",
+    )
+
+
+def _check_tls(node_name: str, server_info: Mapping[str, Any], options: Mapping[str, Any]) -> None:
+    """Raise AccessError if the TLS options do not fit what the server's INFO message requires."""
+    if server_info.get("tls_required") and server_info.get("tls_verify") and not options.get("cert"):
+        raise AccessError(f"{node_name} wants a client certificate", NOTHING_TOUCHED, CERTIFICATE_HINT)
+    if server_info.get("tls_required") and not uses_tls(options):
+        raise AccessError(f"{node_name} accepts only TLS connections", NOTHING_TOUCHED, "add -o tls=true")
+    if uses_tls(options) and not server_info.get("tls_required") and not server_info.get("tls_available"):
+        raise AccessError(f"{node_name} does not speak TLS on this port", NOTHING_TOUCHED, "leave out the options tls, cert, key and ca")
+
+
+def _add_limits(report: Survey, account: Mapping[str, Any], replicas: int) -> Survey:
+    """Return the survey with the consequences of the account's limits added. An account has one set, or one per replica count."""
+    tier = (account.get("tiers") or {}).get(f"R{replicas}", account)
+    limits = tier.get("limits", {})
+    hint = "raise the account's limit, or log in to another account: -o user=NAME -o password=env:NAME"
+    if 0 < limits.get("max_streams", -1) <= tier.get("streams", 0):
+        return report._replace(unsafe=f"the account has all {limits['max_streams']} streams that it may have (max_streams)", way_out=hint)
+    if limits.get("max_bytes_required"):
+        return report._replace(unsafe="the account requires max_bytes of each stream, and a run's streams have none", way_out=hint)
+    quota = limits.get("max_storage", -1)
+    free = quota - tier.get("storage", 0)
+    if quota <= 0 or free >= WARN_BELOW_BYTES:
+        return report
+    message = (
+        f"the account has {max(free, 0) / MIB:.1f} of {quota / MIB:.1f} MiB left (max_file): if a run's messages fill that, "
+        "other clients' messages are refused until its streams are removed"
+    )
+    if free < min(RESERVE_SHARE * quota, MAX_RESERVE):
+        return report._replace(unsafe=message, way_out=hint)
+    return report._replace(warnings=(*report.warnings, message))
+
+
+def _skip_info_line(connection: socket.socket) -> None:
+    """Skip the INFO line that a server sends in plain text before the TLS handshake."""
+    with connection.makefile("rb", buffering=0) as lines:
+        lines.readline()
+
+
+async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, Any]:
+    access, node_name = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), display_name(node)
+    try:
+        return await read_server_info(access)
+    except (OSError, ValueError, Definite) as error:
+        found = await diagnose_no_answer(access._replace(options={}), node.port("client", PORT), error)
+        if isinstance(found, AccessError):
+            message = f"{node_name} expects the TLS handshake before its greeting, which this target does not support"
+            raise AccessError(message, NOTHING_TOUCHED, "set handshake_first: auto in its tls block, and add -o tls=true") from error
+        raise found from error
+
+
+def _check_single_cluster(nodes: list[Node], server_infos: Mapping[str, Mapping[str, Any]]) -> None:
+    """Raise UsageError if the servers belong to different clusters, or lack JetStream."""
+    names = [display_name(node) for node in nodes]
+    if len({each.get("cluster") or each["server_id"] for each in server_infos.values()}) > 1:
+        message = f"{', '.join(names)} belong to different clusters, or to none"
+        raise UsageError(message, "nothing was touched", "test one: --service")
+    if without := [name for name, each in zip(names, server_infos.values(), strict=True) if not each.get("jetstream")]:
+        message = f"{', '.join(without)} has no JetStream, and without it NATS keeps no messages"
+        raise UsageError(message, "nothing was touched", "start it with -js, or choose the servers that have it: --service")
+
+
+async def _inspect_account(node: Node, site: Site, options: Mapping[str, Any]) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+    """Return all streams, and the account's usage and limits. Raise AccessError if this user may not log in or create streams."""
+    node_name, port = display_name(node), node.port("client", PORT)
+    try:
+        async with connect(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
+            try:
+                # This request is invalid on purpose: it tests the permission to create streams without creating one.
+                await connection.api("STREAM.CREATE.splitbrain-check", {"name": "another"})
+            except Refused as error:
+                if error.code != STREAM_NAME_MISMATCH:
+                    raise
+            return await streams.list_streams(connection), await connection.api("INFO")
+    except (OSError, Definite, Indefinite) as error:
+        if not any(word in str(error).lower() for word in ("authorization", "permissions", "not enabled for account")):
+            if uses_tls(options) and (tls := await diagnose_tls(node_name, site.endpoint(node, port), options, _skip_info_line)):
+                raise AccessError(tls.seen, NOTHING_TOUCHED, tls.way_out) from error
+            raise SetupError(
+                f"JetStream does not answer at {node_name}: {error}", "nothing was touched", f"docker logs {node_name}"
+            ) from error
+        has_secret = options["password"] or options["token"]
+        message = (
+            f"{node_name} refuses the login: {error}"
+            if has_secret
+            else f"{node_name} needs a login that may make streams, and none was found: {error}"
+        )
+        hint = "export NATS_PASSWORD=…; add -o user=NAME -o password=env:NATS_PASSWORD (a token: -o token=env:NAME)"
+        raise AccessError(message, "nothing was touched", hint) from error
+
+
+def _find_destructive_faults(non_empty: list[dict[str, Any]]) -> dict[str, str]:
+    """Return kind of fault -> the damage that it could do to existing messages."""
+    memory = [each["config"]["name"] for each in non_empty if each["config"]["storage"] == "memory"]
+    found = dict.fromkeys(RESTARTING_FAULTS, f"{', '.join(memory)} is kept in memory only") if memory else {}
+    if non_empty:
+        found["power"] = "servers sync messages to disk every two minutes, unless sync_interval says otherwise"
+    return found
+
+
+def _find_problem(user_streams: list[dict[str, Any]], running: Collection[str]) -> str:
+    """Return why the system is already broken, or "" if it is healthy.
+
+    `running` names the servers that answered. It is needed because a stream's leader takes ten seconds to notice a missing replica.
+    """
+    for each in user_streams:
+        if not (group := each.get("cluster")):  # a single server
+            continue
+        name, leader = each["config"]["name"], group.get("leader")
+        if not leader:
+            return f"the stream {name} has no leader"
+        members = [{"name": leader}, *(group.get("replicas") or [])]
+        if offline := [member["name"] for member in members if member.get("offline") or member["name"] not in running]:
+            return f"{', '.join(offline)} of the stream {name} is offline"
+    return ""

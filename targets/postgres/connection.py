@@ -1,0 +1,172 @@
+"""A connection to a PostgreSQL server through psycopg, and the classification of errors as definite or indefinite.
+
+After a lost connection the outcome of a write is unknown, and only some server errors guarantee that it was undone. Any error inside a
+transaction rolls it back. There are no retries and no reconnects.
+
+A COMMIT that is interrupted while it waits for a standby reports success with a warning: the write exists, but a failover may lose it. So
+that warning counts as an unknown outcome. A cancellation or a lack of resources can also be reported after the commit has taken effect, so
+these errors are definite only inside a transaction block: a single statement commits by itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+from collections.abc import Awaitable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.targets.database import import_library
+from splitbrain.targets.tls import get_tls_files, uses_tls
+
+T = TypeVar("T")
+DOCS_URL = "https://www.postgresql.org/docs/current"
+ERROR_CODES_URL = f"{DOCS_URL}/errcodes-appendix.html"
+DEFINITE_ERRORS: Mapping[str, tuple[str, str]] = {  # SQLSTATE or its class -> (why the statement had no effect, the source)
+    "0A": ("the feature is not there", ERROR_CODES_URL),
+    "22": ("a value is refused", ERROR_CODES_URL),
+    "23": ("a constraint refuses the row", ERROR_CODES_URL),
+    "25": ("a standby, or a transaction that had failed, writes nothing", f"{DOCS_URL}/hot-standby.html"),
+    "28": ("nobody is logged in", f"{DOCS_URL}/client-authentication-problems.html"),
+    "3D": ("there is no such database", ERROR_CODES_URL),
+    "3F": ("there is no such schema", ERROR_CODES_URL),
+    "40001": ("concurrent transactions have no serial order: this one is rolled back", f"{DOCS_URL}/transaction-iso.html"),
+    "40002": ("a constraint refuses the commit", ERROR_CODES_URL),
+    "40P01": ("transactions wait for each other: this one is rolled back", f"{DOCS_URL}/explicit-locking.html#LOCKING-DEADLOCKS"),
+    "42": ("the statement or the user is refused", ERROR_CODES_URL),
+    "53": ("a resource is exhausted", ERROR_CODES_URL),
+    "54": ("a limit of the program is exceeded", ERROR_CODES_URL),
+    "55": ("an object is locked, or not ready", ERROR_CODES_URL),
+    "57014": ("the statement is cancelled", f"{DOCS_URL}/runtime-config-client.html#GUC-STATEMENT-TIMEOUT"),
+    "57P03": ("the server starts or ends, and takes no connection", ERROR_CODES_URL),
+}
+"""Deliberately missing: 08 (the connection is lost), 40003 (completion unknown), 57P01 and 57P02 (the server ends, perhaps after the
+commit), 58 and XX (errors of the system and of the server itself)."""
+DEFINITE_COMMIT_ERRORS = ("40001", "40002", "40P01", "23")  # the only answers to COMMIT that the manual describes as a rollback
+DEFINITE_AUTOCOMMIT_ERRORS = ("0A", "22", "25", "28", "3D", "3F", "42", "55P03", *DEFINITE_COMMIT_ERRORS)  # raised before a single statement commits
+PORT = 5432
+
+
+def load_library() -> Any:
+    """Return the client library psycopg. Raise UsageError if it is not installed."""
+    return import_library("psycopg", library_name="psycopg", requirement="psycopg[binary]", target="postgres")
+
+
+class PostgresConnection:
+    """A connection. `ask` raises Definite if the statement certainly had no effect, and Indefinite if that is unknown."""
+
+    def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float) -> None:
+        self.address, self.options, self.timeout_s = address, options, timeout_s
+        self.broken = True
+        self._connection: Any = None
+        self._warning = ""
+        self._in_block = False  # between BEGIN and COMMIT or ROLLBACK
+        self._pending: asyncio.Future[Any] | None = None
+
+    async def open(self) -> PostgresConnection:
+        """Connect, and log in."""
+        psycopg, options = load_library(), self.options
+        user = options.get("user") or "postgres"
+        connecting = psycopg.AsyncConnection.connect(
+            host=self.address[0],
+            hostaddr="",  # else PGHOSTADDR would send a run to another server
+            target_session_attrs="any",  # else PGTARGETSESSIONATTRS would refuse standbys
+            port=self.address[1],
+            user=user,
+            password=options.get("password") or None,
+            dbname=options.get("database") or user,
+            connect_timeout=max(2, round(self.timeout_s)),
+            tcp_user_timeout=round(1000 * self.timeout_s),
+            application_name="splitbrain",
+            client_encoding="utf8",  # else a database in SQL_ASCII answers with bytes
+            autocommit=True,
+            **_tls_parameters(options),
+        )
+        try:
+            self._connection = await asyncio.wait_for(connecting, self.timeout_s)
+        except TimeoutError as error:
+            raise Definite(f"not sent: no connection within {self.timeout_s:g} s") from error
+        except psycopg.Error as error:
+            raise Definite(f"not sent: {' '.join(str(error).split())}") from error
+        self._connection.add_notice_handler(self._on_notice)
+        self.broken = False
+        return self
+
+    async def ask(self, statement: str, *values: Any) -> list[tuple[Any, ...]]:
+        """Execute a statement and return its rows."""
+        if self.broken:
+            raise Definite("not sent: the connection had ended")
+        self._warning = ""
+        self._in_block = statement.startswith("begin") or (self._in_block and statement not in ("commit", "rollback"))
+        try:
+            rows, status = await self._await_with_timeout(self._execute(statement, values))
+        except load_library().Error as error:
+            self.broken = self.broken or bool(self._connection.broken)
+            raise classify_error(error, DEFINITE_COMMIT_ERRORS if statement == "commit" else tuple(DEFINITE_ERRORS) if self._in_block else DEFINITE_AUTOCOMMIT_ERRORS) from error
+        if self._warning:
+            raise Indefinite(f"done, with a warning: {self._warning}")
+        if statement == "commit" and status != "COMMIT":
+            raise Definite(f"the commit became a {status.lower()}")
+        return rows
+
+    async def _execute(self, statement: str, values: Sequence[Any]) -> tuple[list[tuple[Any, ...]], str]:
+        cursor = await self._connection.execute(statement, values or None)
+        return (await cursor.fetchall() if cursor.description else []), str(cursor.statusmessage)
+
+    async def _await_with_timeout(self, awaitable: Awaitable[T]) -> T:
+        """Await a statement, and shut the socket down on timeout or cancellation.
+
+        psycopg has no timeout for a response, and its graceful cancellation may take seconds.
+        """
+        self._pending = task = asyncio.ensure_future(awaitable)
+        try:
+            done, _ = await asyncio.wait({task}, timeout=self.timeout_s)
+        except asyncio.CancelledError:
+            task.add_done_callback(lambda finished: finished.cancelled() or finished.exception())
+            self._shutdown_socket()
+            raise
+        if done:
+            return task.result()
+        self._shutdown_socket()
+        await asyncio.wait({task}, timeout=self.timeout_s)
+        task.add_done_callback(lambda finished: finished.cancelled() or finished.exception())
+        raise Indefinite(f"no answer within {self.timeout_s:g} s")
+
+    def _shutdown_socket(self) -> None:
+        self.broken = True
+        if self._connection is not None and not self._connection.closed:
+            with socket.socket(fileno=os.dup(self._connection.fileno())) as duplicate:
+                try:
+                    duplicate.shutdown(socket.SHUT_RDWR)
+                except OSError:  # the server has already closed it
+                    pass
+
+    def _on_notice(self, notice: Any) -> None:
+        if notice.severity_nonlocalized == "WARNING":  # "canceling wait for synchronous replication …" has no code of its own
+            self._warning = str(notice.message_primary)
+
+    async def close(self) -> None:
+        """Close the connection. A pending statement is aborted first: uvloop aborts the process if a socket that it watches is closed."""
+        self.broken = True
+        if self._pending is not None and not self._pending.done():
+            self._shutdown_socket()
+            self._pending.add_done_callback(lambda _: self._connection.pgconn.finish())  # also if this wait is cancelled
+            await asyncio.wait({self._pending}, timeout=self.timeout_s)
+        elif self._connection is not None:
+            await self._connection.close()
+
+
+def _tls_parameters(options: Mapping[str, Any]) -> dict[str, str]:
+    cert, key, ca = get_tls_files(options)
+    mode = "verify-ca" if ca else "require" if uses_tls(options) else "prefer"
+    return {name: value for name, value in {"sslmode": mode, "sslcert": cert, "sslkey": key, "sslrootcert": ca}.items() if value}
+
+
+def classify_error(error: Exception, certain: tuple[str, ...] = tuple(DEFINITE_ERRORS)) -> Definite | Indefinite:
+    """Return Definite if the error's SQLSTATE starts with one of `certain`, which rules out an effect of the statement; else Indefinite."""
+    code, text = str(getattr(error, "sqlstate", None) or ""), " ".join(str(error).split())
+    severity = getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
+    if code.startswith(certain) and severity not in ("FATAL", "PANIC"):  # these end the process at any point, also after the commit record
+        return Definite(f"{code} {text}")
+    return Indefinite(f"{code} {text}".strip())

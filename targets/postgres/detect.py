@@ -1,0 +1,58 @@
+"""Detects PostgreSQL in a container from its process, with its port and login.
+
+An image can have any name, but the program's name is fixed, and the common images take user, password and database from environment
+variables. A server's child processes set their title to `postgres: activity`, so only the parent matches, and it has the options.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from splitbrain.harness.core.protocols.containers import Container, Instance
+from splitbrain.targets.database import first_env
+
+PROGRAMS = ("postgres", "postmaster")
+FAILOVER_MANAGERS = ("patroni", "repmgrd", "pg_autoctl")  # programs that promote a standby automatically
+PATRONI_PORT = 8008
+PATRONI_LOGIN_VARS = ("PATRONI_SUPERUSER_USERNAME", "PATRONI_SUPERUSER_PASSWORD")
+PATRONI_BACKENDS = ("etcd", "zookeeper")  # targets in which Patroni may keep its leader key
+USER_VARS = ("POSTGRES_USER", "POSTGRESQL_USERNAME", "POSTGRESQL_USER", "PGUSER")
+PASSWORD_VARS = ("POSTGRES_PASSWORD", "POSTGRESQL_PASSWORD", "PGPASSWORD")
+DATABASE_VARS = ("POSTGRES_DB", "POSTGRESQL_DATABASE", "PGDATABASE")
+
+
+def detect_postgres(container: Container) -> Instance | None:
+    """Return the PostgreSQL server that runs in the container, or None. Its role names the failover manager, if it has one."""
+    argv = container.process(*PROGRAMS)
+    if argv is None:
+        return None
+    flags = dict(parse_settings([*container.words(), *argv]))
+    default_port = 5432 if 5432 in container.ports else (*container.ports, 5432)[0]
+    port = next((text for text in (flags.get("port", ""), container.env.get("PGPORT", "")) if text.isdigit()), default_port)
+    options = {
+        "user": first_env(container.env, USER_VARS),
+        "password": first_env(container.env, PASSWORD_VARS),
+        "database": first_env(container.env, DATABASE_VARS),
+    }
+    programs = [word.rpartition("/")[2] for each in container.processes for word in each[:2]]  # Patroni is a script: python3 patroni
+    manager = next((name for name in FAILOVER_MANAGERS if name in programs), "")
+    if manager != "patroni":
+        return Instance("PostgreSQL", manager, ports={"client": int(port)}, options=options)
+    if container.env.get(PATRONI_LOGIN_VARS[1]):
+        options = {**options, "user": container.env.get(PATRONI_LOGIN_VARS[0], ""), "password": container.env[PATRONI_LOGIN_VARS[1]]}
+    rest_port = container.env.get("PATRONI_RESTAPI_LISTEN", "").rpartition(":")[2]
+    ports = {"client": int(port), "patroni": int(rest_port) if rest_port.isdigit() else PATRONI_PORT}
+    return Instance("PostgreSQL", manager, ports=ports, options=options, helpers=PATRONI_BACKENDS)
+
+
+def parse_settings(words: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield (name, value) for each setting on a server's command line: -p 5433, -c port=5433, --port=5433."""
+    for word, following in zip(words, [*words[1:], ""], strict=True):
+        if word == "-p":
+            yield "port", following
+        elif word == "-c" and "=" in following:
+            name, _, value = following.partition("=")
+            yield name, value
+        elif word.startswith("--") and "=" in word:
+            name, _, value = word[2:].partition("=")
+            yield name.replace("-", "_"), value

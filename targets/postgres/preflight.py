@@ -1,0 +1,156 @@
+"""The preflight check of a running PostgreSQL: roles, existing data, and the faults that could destroy it.
+
+A run in a user's project must not lose existing data, and must not begin if the system is already broken. Only settings and statistics that
+every user can read are used.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
+from splitbrain.targets.postgres import patroni
+from splitbrain.targets.postgres.topology import ask
+from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
+from splitbrain.targets.preflight_errors import AccessError
+from splitbrain.targets.sql.client import SCHEMA_PREFIX
+from splitbrain.targets.sql.tls import explain_tls_error
+
+QUERY_TIMEOUT_S = 3.0
+WRITE_SAMPLE_S = 1.5  # statistics lag by a second
+STOPPING_FAULTS = ("kill", "restart", "stop", "memory")  # faults that stop a server
+STATE_SQL = f"""select pg_is_in_recovery(), current_setting('server_version'), current_setting('fsync') = 'on',
+current_setting('full_page_writes') = 'on', current_setting('synchronous_commit') <> 'off',
+(select system_identifier from pg_control_system()), exists (select from pg_stat_wal_receiver where pid is not null),
+({MAY_CREATE_SCHEMA} or {MAY_CREATE_TABLES}) and current_setting('default_transaction_read_only') = 'off'"""
+USER_TABLES_SQL = f"""select count(*), coalesce(sum(greatest(c.reltuples, s.n_live_tup, 0)), 0)::bigint
+from pg_class c join pg_namespace n on n.oid = c.relnamespace left join pg_stat_user_tables s on s.relid = c.oid
+where c.relkind = 'r' and strpos(c.relname, '{SCHEMA_PREFIX}') <> 1
+and n.nspname <> 'information_schema' and strpos(n.nspname, 'pg_') <> 1 and strpos(n.nspname, '{SCHEMA_PREFIX}') <> 1"""
+OTHER_CLIENTS_SQL = """select count(*) from pg_stat_activity where datid is not null and coalesce(backend_type, 'client backend') = 'client backend'
+and application_name <> 'splitbrain' and strpos(application_name, 'Patroni') <> 1"""
+CHANGED_ROWS_SQL = "select coalesce(sum(tup_inserted + tup_updated + tup_deleted), 0)::bigint from pg_stat_database"
+OTHER_DATABASES_SQL = "select datname from pg_database where not datistemplate and datname not in ('postgres', current_database()) order by 1"
+
+
+class ServerState(NamedTuple):
+    """The state and settings of one server: the columns of STATE_SQL.
+
+    follows      it is in recovery, that is, a standby
+    syncs        fsync is on
+    whole_pages  full_page_writes is on
+    waits        synchronous_commit is not off
+    system       the system identifier, which a primary shares with its standbys
+    receives     it has a WAL receiver
+    may_write    the user may create the run's schema or tables
+    """
+
+    follows: bool
+    version: str
+    syncs: bool
+    whole_pages: bool
+    waits: bool
+    system: int
+    receives: bool
+    may_write: bool
+
+
+async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
+    """Query all servers. Raise UsageError for a refused login or several systems, and SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
+    answers = await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes))
+    states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
+    primaries = [node for node in nodes if not states[node.name].follows]
+    if len({states[node.name].system for node in primaries}) > 1:
+        message = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
+        raise UsageError(message, "nothing was touched", "test one: --service")
+    if primaries and not states[primaries[0].name].may_write:
+        hint = "export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD of somebody who may, or -o database=NAME"
+        raise AccessError(f"{display_names(primaries[:1])} lets this user create no schema and no table", "nothing was touched", hint)
+    existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
+    failover_manager = next((node.instance.role for node in nodes if node.instance is not None and node.instance.role), "")
+    has_patroni = failover_manager == "patroni"  # only Patroni's settings are read
+    if has_patroni and await patroni.can_rejoin(nodes[0], site) and not (existing_data and await _has_other_writers(primaries[0], site, options)):
+        failover_manager = ""  # a failover is harmless: nobody loses writes, and the old primary rejoins automatically
+    destructive = (
+        _find_destructive_faults([states[node.name] for node in primaries], failover_manager) if existing_data or (has_patroni and failover_manager) else {}
+    )
+    return Survey(
+        roles={name: "replica" if each.follows else "primary" for name, each in states.items()},
+        versions={name: each.version.split()[0] for name, each in states.items()},
+        failover_s=await patroni.read_failover_s(nodes[0], site) if has_patroni else None,
+        holds=existing_data,
+        losing=destructive,
+        trouble=_find_problem(nodes, states, primaries),
+        workload="" if all(states[node.name].waits for node in primaries) and not has_patroni else "set",  # acknowledged writes may be lost
+        faults=tuple(kind for kind in ("partition", "pause", "kill") if kind not in destructive),
+        schedule="abandoned-primary" if has_patroni and "partition" not in destructive else "",
+    )
+
+
+async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> ServerState:
+    node_name = display_name(node)
+    try:
+        return ServerState(*(await ask(Access(node, site, options, QUERY_TIMEOUT_S), STATE_SQL))[0])
+    except (Definite, Indefinite, OSError) as error:
+        if refusal := explain_tls_error(node_name, error, options):
+            raise refusal from error
+        text = str(error).rpartition("FATAL: ")[2].strip()
+        service_hint = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
+        if any(word in text for word in ("password", "authentication", "role ", "pg_hba.conf")):
+            message = (
+                f"{node_name} wants a password, and none was found" if "no password" in text else f"{node_name} refuses the login: {text}"
+            )
+            hint = f"export PGPASSWORD=…; add -o user=NAME -o password=env:PGPASSWORD{service_hint}"
+            raise AccessError(message, "nothing was touched", hint) from error
+        if "database" in text and "does not exist" in text:
+            raise AccessError(f"{node_name}: {text}", "nothing was touched", f"add -o database=NAME{service_hint}") from error
+        raise SetupError(f"{node_name} does not answer: {text}", "nothing was touched", f"docker logs {node_name}") from error
+
+
+async def _describe_existing_data(node: Node, site: Site, options: Mapping[str, Any]) -> str:
+    """Describe the tables that do not belong to a run, with their estimated row count, and the other databases."""
+    access = Access(node, site, options, QUERY_TIMEOUT_S)
+    tables, rows = (await ask(access, USER_TABLES_SQL))[0]
+    others = [name for (name,) in await ask(access, OTHER_DATABASES_SQL)]
+    parts = [f"{tables} table{'s' * (tables > 1)} with about {rows} rows"] if tables else []
+    if others:
+        parts.append(f"the database{'s' * (len(others) > 1)} {', '.join(others)}")
+    return " and ".join(parts)
+
+
+async def _has_other_writers(node: Node, site: Site, options: Mapping[str, Any]) -> bool:
+    """Return whether rows are changing in any database, or another client is connected and so might write later."""
+    access = Access(node, site, options, QUERY_TIMEOUT_S)
+    before = await ask(access, CHANGED_ROWS_SQL)
+    await asyncio.sleep(WRITE_SAMPLE_S)
+    return before != await ask(access, CHANGED_ROWS_SQL) or (await ask(access, OTHER_CLIENTS_SQL))[0][0] > 0
+
+
+def _find_destructive_faults(primaries: Sequence[ServerState], failover_manager: str) -> dict[str, str]:
+    """Return kind of fault -> the damage that it could do to existing data."""
+    found: dict[str, str] = {}
+    if failover_manager:
+        reason = f"{failover_manager} then promotes a standby, and what the old primary has not passed on is gone"
+        found = dict.fromkeys(("partition", "pause", *STOPPING_FAULTS), reason)
+    if not all(each.waits for each in primaries):
+        found |= dict.fromkeys((*STOPPING_FAULTS, "power"), "synchronous_commit is off: a server that is ended forgets its last transactions")
+    if not all(each.syncs and each.whole_pages for each in primaries):
+        found["power"] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
+    return found
+
+
+def _find_problem(nodes: Sequence[Node], states: Mapping[str, ServerState], primaries: Sequence[Node]) -> str:
+    """Return why the system is already broken, or "" if it is healthy."""
+    if not primaries:
+        return "no node is the primary"
+    if len(primaries) > 1:
+        return f"{display_names(primaries)} are both the primary of one system"
+    if not_replicating := [node for node in nodes if states[node.name].follows and not states[node.name].receives]:
+        return f"{display_names(not_replicating)} does not receive what the primary writes"
+    return ""

@@ -1,0 +1,51 @@
+"""Errors for attached nodes that a target cannot use, and the part of the preflight check that all targets share.
+
+"Does not answer" is misleading if the cause is TLS or the login, and a container's log does not name the options that would help.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Awaitable, Callable, Sequence
+
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.tls import diagnose_tls, uses_tls
+
+NOTHING_TOUCHED = "nothing was touched"
+
+
+class AccessError(UsageError):
+    """The system works, but refuses these options: login, permissions or TLS. Waiting does not help."""
+
+
+async def diagnose_no_answer(
+    access: Access, port: int, error: BaseException, preamble: Callable[[socket.socket], object] | None = None
+) -> SplitbrainError:
+    """Return the error for a node that gave no usable answer: AccessError if TLS is the cause, else SetupError."""
+    name = access.node.label or access.node.name
+    if (found := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
+        return AccessError(found.seen, found.left, found.way_out)
+    tls_hint = "; if it does not use TLS, leave out the options tls, cert, key and ca" if uses_tls(access.options) else ""
+    text = str(error).removeprefix("not sent: ") or type(error).__name__
+    return SetupError(f"{name} does not answer: {text}", NOTHING_TOUCHED, f"docker logs {name}{tls_hint}")
+
+
+async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:
+    """Await a survey and return its warnings. A broken or slow system passes, because a named target tests it as it is.
+
+    Raise AccessError if the login or TLS options are refused, and UsageError if the run's writes would harm existing data.
+    """
+    survey = Survey()
+    with contextlib.suppress(SetupError, Definite, Indefinite, OSError):
+        try:
+            survey = await surveying
+        except AccessError:
+            raise
+        except UsageError:
+            return ()
+    if survey.unsafe:
+        raise UsageError(survey.unsafe, NOTHING_TOUCHED, survey.way_out)
+    return survey.warnings

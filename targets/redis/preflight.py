@@ -1,0 +1,187 @@
+"""The preflight check of a running Redis: roles, failover time, existing data, and the faults that could damage it.
+
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. The commands used here (INFO,
+ROLE, SENTINEL, ...) change nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.targets.database import display_name, display_names, serving_nodes
+from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
+from splitbrain.targets.redis.topology import KEY_PREFIX, PORT, ask, check_cluster_options, parse_info, read_monitored_primary, sentinel_nodes, connect
+from splitbrain.targets.redis.slots import find_key_owner, read_slots
+from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
+
+QUERY_TIMEOUT_S, WRITE_SAMPLE_S = 3.0, 1.0
+ELECTION_S = 2.0  # after Sentinels agree that the primary is down; measured: 1.3 to 1.8 s
+DEFAULT_NODE_TIMEOUT_MS = 15_000  # Redis's default for cluster-node-timeout
+RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
+LOGIN_HINT = "export REDIS_PASSWORD=…; add -o user=NAME -o password=env:REDIS_PASSWORD"
+InfoByNode = Mapping[str, dict[str, str]]
+
+
+async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
+    """Query all servers and Sentinels. Raise UsageError for a refused login or several systems; SetupError if a node does not answer."""
+    nodes = serving_nodes(site)
+    infos = dict(zip([node.name for node in nodes], await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True))
+    primaries = [node for node in nodes if infos[node.name]["role"] == "master"]
+    if any(each.get("cluster_enabled") == "1" for each in infos.values()):
+        return _add_memory(await _inspect_cluster(site, options, infos, primaries), infos, primaries, options)
+    if len(primaries) > 1:
+        names = display_names(primaries)
+        hint = "test one: --service; if they are one system, wait until its failover has ended"
+        raise UsageError(f"{names} are independent primaries", "nothing was touched", hint)
+    sentinel_views = {node.name: await read_monitored_primary(site, options, node) for node in sentinel_nodes(site, options)}
+    down_ms = max((int(each["down-after-milliseconds"]) for each in sentinel_views.values() if each), default=0)
+    keys = sum(_count_keys(infos[node.name]) for node in primaries)
+    for node in primaries[:1]:
+        await _check_write_permission(node, site, options)
+    changed = await _has_other_writers(primaries, site, options, infos)
+    destructive = _find_destructive_faults(infos, primaries, changed and bool(sentinel_views)) if keys else {}
+    return _add_memory(
+        _build_survey(infos, keys, destructive, down_ms, _find_problem(site, infos, primaries, sentinel_views)), infos, primaries, options
+    )
+
+
+def _build_survey(infos: InfoByNode, keys: int, destructive: Mapping[str, str], down_ms: int, trouble: str) -> Survey:
+    """Assemble the survey. `down_ms` is how long a primary may be silent before a replica is promoted; 0 means never."""
+    safe = [kind for kind in ("partition", "pause", "kill") if kind not in destructive]
+    return Survey(
+        roles={name: {"master": "primary", "slave": "replica"}[each["role"]] for name, each in infos.items()},
+        versions={name: each.get("valkey_version") or each["redis_version"] for name, each in infos.items()},
+        failover_s=down_ms / 1000 + ELECTION_S if down_ms else None,
+        holds=f"{keys} key{'s' * (keys > 1)}" if keys else "",
+        losing=destructive,
+        trouble=trouble,
+        schedule="abandoned-primary" if down_ms and "partition" in safe else "",
+        faults=tuple(safe),
+    )
+
+
+async def _inspect_cluster(site: Site, options: Mapping[str, Any], infos: InfoByNode, primaries: list[Node]) -> Survey:
+    """Inspect a Redis Cluster, which has several primaries and promotes replicas without Sentinels."""
+    check_cluster_options(options)
+    access = Access(serving_nodes(site)[0], site, options, scale_limit(QUERY_TIMEOUT_S))
+    state = parse_info(await ask(access, "CLUSTER", "INFO"))
+    if int(state["cluster_known_nodes"]) < len(infos) or any(each.get("cluster_enabled") != "1" for each in infos.values()):
+        node_name = display_name(access.node)
+        message = f"{node_name} knows {state['cluster_known_nodes']} nodes of its Redis Cluster, and there are {len(infos)} servers"
+        raise UsageError(message, "nothing was touched", "test one system: --service")
+    trouble = _find_problem(site, infos, primaries, {})
+    try:
+        await _check_write_permission(find_key_owner(await read_slots(access), f"{KEY_PREFIX}check"), site, options)
+    except Definite as error:
+        trouble = trouble or str(error).removeprefix("not sent: ")
+    keys = sum(_count_keys(infos[node.name]) for node in primaries)
+    destructive = _find_destructive_faults(infos, primaries, await _has_other_writers(primaries, site, options, infos)) if keys else {}
+    try:
+        down_ms = int((await ask(access, "CONFIG", "GET", "cluster-node-timeout"))[1])
+    except Definite:  # this user may not run CONFIG
+        down_ms = DEFAULT_NODE_TIMEOUT_MS
+    return _build_survey(infos, keys, destructive, down_ms, trouble)
+
+
+def _add_memory(report: Survey, infos: InfoByNode, primaries: list[Node], options: Mapping[str, Any]) -> Survey:
+    """Return the survey with the consequences of the memory limits added."""
+    memories = {display_name(node): Memory.from_info(infos[node.name]) for node in primaries}
+    unsafe, warnings = assess_memory(memories, bool(options.get("evict")))
+    return report._replace(unsafe=unsafe, warnings=warnings, way_out=EVICT_HINT if unsafe else "")
+
+
+async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> dict[str, str]:
+    access, node_name = Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), display_name(node)
+    try:
+        return parse_info(await ask(access, "INFO"))
+    except (Definite, Indefinite, OSError) as error:
+        text = str(error)
+        if "protected mode" in text:
+            message = f"{node_name} is in protected mode: without a password it serves only clients in its own container"
+            raise AccessError(message, NOTHING_TOUCHED, "start it with --requirepass PASSWORD, or with --protected-mode no") from error
+        if any(word in text for word in ("Authentication", "NOAUTH", "WRONGPASS")):
+            whose = f" of user {options['user']}" if options.get("user") else ""
+            message = (
+                f"{node_name} refuses the password{whose}" if options["password"] else f"{node_name} needs a password, and none was found"
+            )
+            service_hint = "; if these are several systems, test one: --service" if len(serving_nodes(site)) > 1 else ""
+            raise AccessError(message, NOTHING_TOUCHED, f"{LOGIN_HINT} (without ACL users: -o user=default){service_hint}") from error
+        if "NoPermission" in text:
+            user = options.get("user") or "default"
+            message = f"{node_name} does not let user {user} run INFO; a run needs INFO and ROLE"
+            raise _permission_error(message, f"ACL SETUSER {user} +info +role") from error
+        raise await diagnose_no_answer(access, node.port("client", PORT), error) from error
+
+
+def _permission_error(message: str, grant: str = "") -> AccessError:
+    """Return the error for a missing permission. `grant` is the command that would give it to this user."""
+    otherwise = f", or grant it in redis-cli: {grant}" if grant else ""
+    return AccessError(message, NOTHING_TOUCHED, f"{LOGIN_HINT} of a user who may{otherwise}")
+
+
+async def _check_write_permission(node: Node, site: Site, options: Mapping[str, Any]) -> None:
+    """Raise UsageError unless this user can write and clean up.
+
+    Nothing is executed: Redis checks each command when it is queued in a transaction, and the transaction is discarded.
+    """
+    node_name, key = display_name(node), f"{KEY_PREFIX}check"
+    async with connect(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
+        for command in (("MULTI",), ("SET", key, 1), ("UNLINK", key), ("SCAN", 0), ("ROLE",), ("DISCARD",)):
+            try:
+                await connection.ask(*command)
+            except Definite as error:
+                what = "accepts no writes" if command[0] == "SET" else f"refuses {command[0]}, which a run needs"
+                message = f"{node_name} {what}: {error}"
+                if "NoPermission" in str(error):
+                    raise _permission_error(message) from error
+                hint = "raise its maxmemory" if "OutOfMemory" in str(error) else f"repair it first: docker logs {node_name}"
+                raise UsageError(message, NOTHING_TOUCHED, hint) from error
+
+
+async def _has_other_writers(primaries: list[Node], site: Site, options: Mapping[str, Any], before: InfoByNode) -> bool:
+    """Return whether other clients are changing the data."""
+    if not any(_count_keys(before[node.name]) for node in primaries):
+        return False
+    await asyncio.sleep(WRITE_SAMPLE_S)
+    now = {node.name: await _inspect_server(node, site, options) for node in primaries}
+    return any(_get_change_counter(now[name]) != _get_change_counter(before[name]) for name in now)
+
+
+def _find_destructive_faults(infos: InfoByNode, primaries: list[Node], writing: bool) -> dict[str, str]:
+    """Return kind of fault -> the damage that it could do to existing data."""
+    found: dict[str, str] = {}
+    if any(infos[node.name].get("aof_enabled") != "1" for node in primaries):
+        reason = "there is no append-only file: a server that comes back has its last snapshot, if it has one"
+        found = dict.fromkeys(RESTARTING_FAULTS, reason)
+    if writing:
+        reason = "other clients are writing there: a failover loses writes that were not replicated"
+        found |= dict.fromkeys(("partition", "pause", *RESTARTING_FAULTS), reason)
+    return found
+
+
+def _find_problem(site: Site, infos: InfoByNode, primaries: list[Node], sentinel_views: Mapping[str, dict[str, str] | None]) -> str:
+    """Return why the system is already broken, or "" if it is healthy."""
+    node_names = {node.name: display_name(node) for node in site.nodes}
+    if not primaries:
+        return "no node is the primary"
+    if disconnected := [node_names[name] for name, each in infos.items() if each["role"] == "slave" and each["master_link_status"] != "up"]:
+        return f"{', '.join(disconnected)} has no link to the primary"
+    if silent := [node_names[name] for name, each in sentinel_views.items() if each is None]:
+        return f"{', '.join(silent)} does not say which primary it watches (its login: -o sentinel_user=NAME -o sentinel_password=env:NAME)"
+    if down := [node_names[name] for name, each in sentinel_views.items() if each and "down" in each["flags"]]:
+        return f"{', '.join(down)} takes the primary for down"
+    return ""
+
+
+def _count_keys(info: Mapping[str, str]) -> int:
+    return sum(int(text.partition("keys=")[2].partition(",")[0]) for name, text in info.items() if name[:2] == "db" and "keys=" in text)
+
+
+def _get_change_counter(info: Mapping[str, str]) -> str:
+    return info.get("rdb_changes_since_last_save", "")

@@ -1,0 +1,112 @@
+"""Connects to nodes and finds their roles: which have a server, which a Sentinel, and which is the primary.
+
+Clients, readiness checks, faults and the preflight check share these queries. In an attached cluster `Node.instance` says what a node runs.
+With topology=sentinel, the nodes that a run starts have both programs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Any
+
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.targets.database import opening, serving_nodes
+from splitbrain.targets.redis.connection import RedisConnection
+
+PORT, SENTINEL_PORT = 6379, 26379
+KEY_PREFIX = "splitbrain:"  # of every key that a run writes
+ROLE_TIMEOUT_S = 0.5  # short, because paused or isolated nodes do not answer
+
+
+def prefix_pattern(prefix: str) -> str:
+    """Return the SCAN pattern for keys with this prefix, with glob characters escaped."""
+    return re.sub(r"([*?\[\]\\])", r"\\\1", prefix) + "*"
+
+
+def sentinel_nodes(site: Site, options: Mapping[str, Any]) -> list[Node]:
+    """Return the nodes that run a Sentinel."""
+    runs_sentinel = options["topology"] == "sentinel"
+    return [node for node in site.nodes if (runs_sentinel if node.instance is None else node.instance.role == "sentinel")]
+
+
+def check_cluster_options(options: Mapping[str, Any]) -> None:
+    """Raise UsageError for options that a Redis Cluster cannot support."""
+    if options["reads"] != "primary":
+        raise UsageError(
+            "a node of a Redis Cluster has only a part of the data, so a client cannot read its own", way_out="-o reads=primary"
+        )
+
+
+def connect(access: Access, sentinel: bool = False) -> AbstractAsyncContextManager[RedisConnection]:
+    """Return a context manager with an open connection to the node's server, or to its Sentinel."""
+    name, default_port = ("sentinel", SENTINEL_PORT) if sentinel else ("client", PORT)
+    return opening(RedisConnection(access.endpoint(access.node.port(name, default_port)), access.options, access.timeout_s, sentinel))
+
+
+async def ask(access: Access, *words: Any, sentinel: bool = False) -> Any:
+    """Execute one command on a new connection, and return the reply."""
+    async with connect(access, sentinel) as connection:
+        return await connection.ask(*words)
+
+
+async def ask_all(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], *words: Any, sentinel: bool = False) -> dict[str, Any]:
+    """Send a command to several nodes concurrently. Return node -> reply for those that answer."""
+
+    async def ask_one(node: Node) -> Any:
+        with contextlib.suppress(OSError, Definite, Indefinite):
+            return await ask(Access(node, site, options, ROLE_TIMEOUT_S), *words, sentinel=sentinel)
+        return None
+
+    answers = await asyncio.gather(*(ask_one(node) for node in nodes))
+    return {node.name: answer for node, answer in zip(nodes, answers, strict=True) if answer is not None}
+
+
+async def read_info(access: Access, section: str) -> dict[str, str]:
+    """Return the fields of a section of INFO."""
+    return parse_info(await ask(access, "INFO", section))
+
+
+def parse_info(text: Any) -> dict[str, str]:
+    """Parse the `name:value` lines of INFO."""
+    return dict(line.split(":", 1) for line in str(text).splitlines() if ":" in line)
+
+
+async def find_primaries(site: Site, options: Mapping[str, Any]) -> list[Node]:
+    """Return the nodes that claim to be primary."""
+    replies = await ask_all(serving_nodes(site), site, options, "ROLE")
+    return [node for node in serving_nodes(site) if replies.get(node.name, [""])[0] == "master"]
+
+
+async def read_monitored_primary(site: Site, options: Mapping[str, Any], node: Node) -> dict[str, str] | None:
+    """Return a Sentinel's fields about the primary that it monitors, or None if it does not answer or monitors none."""
+    replies = (await ask_all([node], site, options, "SENTINEL", "MASTERS", sentinel=True)).get(node.name)
+    return dict(zip(replies[0][::2], replies[0][1::2], strict=False)) if replies else None
+
+
+def node_aliases(node: Node, site: Site) -> tuple[str, ...]:
+    """Return the names by which Redis may refer to a node: its address on any network, or a host name."""
+    return (site.address(node), node.label, node.role, *node.also, *(node.instance.addresses if node.instance else ()))
+
+
+async def locate_primary(access: Access) -> Node:
+    """Return the node for a client's writes. Raise Definite if no single primary is found.
+
+    Sentinels are asked first, starting with the client's own node. If they name no known node, it is the node that claims to be primary.
+    """
+    site, options = access.site, access.options
+    for node in sorted(sentinel_nodes(site, options), key=lambda each: each.name != access.node.name):
+        if (watched := await read_monitored_primary(site, options, node)) is not None:
+            host = watched["ip"]
+            matches = [each for each in serving_nodes(site) if host in node_aliases(each, site)]
+            if len(matches) == 1:
+                return matches[0]
+            break
+    found = await find_primaries(site, options)
+    if len(found) != 1:
+        raise Definite(f"not sent: {len(found) or 'no'} nodes say that they are the primary")
+    return found[0]

@@ -1,0 +1,348 @@
+"""The shared part of the SQL clients: routing of statements, transactions, and registers, lists and accounts stored in tables.
+
+PostgreSQL and MariaDB differ only in a few statements, in their libraries, and in which errors are definite.
+
+Like an application, a client connects to the primary and stays there until an error. With reads=any, read-only transactions go to the
+client's own node, which may be a replica. The parameter `whom` chooses between these two connections: "primary" or "own".
+
+Any error before COMMIT was sent is definite, because the server then rolls back. After a failed COMMIT the connection is dropped: the
+transaction may still be open, and MariaDB's next BEGIN would commit it.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import inspect
+import json
+import re
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from typing import Any, ClassVar, Protocol
+
+from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
+from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.promise import OBJECTS
+from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.targets.sql.objects import SqlObjects, Rows
+
+SCHEMA_PREFIX = "splitbrain_"  # of every schema that a run writes to
+ISOLATION_LEVELS = ("read-committed", "repeatable-read", "serializable")
+STALE_READ_SUBJECTS = (OBJECTS, "sequential", "causal", "causal-chain", "causal-reverse")  # the workloads that stale reads affect
+APPENDS_OPTION = Option(
+    "in-place", "computed: a list is read, and written back with one element more, as many applications do", ("in-place", "computed")
+)
+OVERWRITTEN_APPENDS_NOTE = (
+    "Where lost updates are allowed, a list that is read and written back overwrites other appends. The checker cannot tell that from a "
+    "read of aborted writes, so only dirty writes and duplicates count."
+)
+READ_REGISTER_SQL, READ_LIST_SQL = "select value from things where name = %s", "select items from things where name = %s"
+CREATE_TIMEOUT_S = 30.0  # for each statement that creates the tables before the load
+TABLE_NAME = re.compile(r"\b(from|into|update) (?=(?:things|members|queued|locks|rows0|rows1|ids)\b)")
+
+
+def schema_name(prefix: str) -> str:
+    """Return the name of the schema that holds a run's data. `prefix` is the run's id, or the prefix of its keys."""
+    return SCHEMA_PREFIX + "".join(each if each.isalnum() else "_" for each in prefix.rstrip("-")).lower()
+
+
+class Connection(Protocol):
+    """A SQL connection. `ask` raises Definite if the statement certainly had no effect, and Indefinite if that is unknown."""
+
+    broken: bool
+
+    async def ask(self, statement: str, *values: Any) -> Rows:
+        """Execute a statement and return its rows."""
+        ...
+
+    async def close(self) -> None:
+        """Close the connection at once."""
+        ...
+
+
+class SqlClient(SqlObjects):
+    """The client of one process, bound to one node. A subclass supplies connections and the statements of its SQL dialect.
+
+    PUT        upsert a name with its "value" or "items" (the column {0})
+    APPEND     insert a list, or append to it
+    ADD_TO     insert a number, or add to it
+    READ_ONLY  prefixes of the errors that mean that this server accepts no writes
+    """
+
+    errors: ClassVar[ErrorTable] = ErrorTable((ConnectionRefusedError,))
+    capability_methods: ClassVar[Mapping[type, Mapping[str, str]]] = {Counter: {"add": "increase"}}
+    PUT: ClassVar[str]
+    APPEND: ClassVar[str]
+    ADD_TO: ClassVar[str]
+    READ_ONLY: ClassVar[tuple[str, ...]]
+
+    def __init__(self, access: Access) -> None:
+        super().__init__()
+        self.access = access
+        self._connections: dict[str, Connection] = {}  # keyed by "own" and "primary"
+        self.own_is_replica = False  # the client's own node is a replica
+        self.table_prefix = ""  # set by `use_run_tables` if the run's tables share a schema or database with other tables
+        self._txn_connection: Connection | None = None  # the connection of the transaction in progress
+        self._txn_error = ""  # the first error in that transaction
+
+    @abstractmethod
+    async def connect(self, access: Access) -> Connection:
+        """Open a connection with this run's session settings."""
+
+    @abstractmethod
+    async def is_replica(self, connection: Connection) -> bool:
+        """Return whether the server replicates from another one."""
+
+    @abstractmethod
+    async def find_primaries(self) -> Sequence[Node]:
+        """Return the nodes that accept writes."""
+
+    @abstractmethod
+    async def use_run_tables(self, connection: Connection, makes: bool) -> None:
+        """Point the connection at the run's tables. If `makes` is true, create those that are missing."""
+
+    @abstractmethod
+    async def begin(self, whom: str) -> None:
+        """Begin a transaction with the isolation level of the session."""
+
+    async def open(self) -> None:
+        """Connect to the primary. Raise Definite outside a run (`splitbrain diff`), where no tables may be created."""
+        if not self.access.site.run_id:
+            raise Definite("only what a run wrote can be compared, and only in servers that the run started")
+        await self._get_connection("primary")
+
+    @classmethod
+    async def create_tables(cls, access: Access) -> None:
+        """Create the run's tables before the load: a slow server needs longer than an operation may take. If it fails, clients retry."""
+        client = cls(access._replace(timeout_s=CREATE_TIMEOUT_S))
+        try:
+            with contextlib.suppress(Definite, OSError):
+                await client.open()
+        finally:
+            await client.close()
+
+    async def close(self) -> None:
+        """Close all connections."""
+        for connection in self._connections.values():
+            await connection.close()
+
+    async def _get_connection(self, whom: str) -> Connection:
+        """Return the "own" or the "primary" connection, reconnecting if it is missing or broken."""
+        if whom in self._connections and not self._connections[whom].broken:
+            return self._connections[whom]
+        await self._disconnect(whom)
+        try:
+            return await self._reconnect(whom)
+        except BaseException as error:
+            await self._disconnect(whom)  # a connection that is only half set up must not be used
+            if isinstance(error, Indefinite):
+                raise Definite(f"not sent: {error}") from error
+            raise
+
+    async def _reconnect(self, whom: str) -> Connection:
+        """Connect to the client's own node. If the primary is wanted and that node is a replica, connect to the primary instead."""
+        connection = self._connections[whom] = await self.connect(self.access)
+        if whom == "own":
+            self.own_is_replica = await self.is_replica(connection)
+        elif await self.is_replica(connection):
+            await self._disconnect(whom)
+            primaries = await self.find_primaries()
+            if not primaries:
+                raise Definite("not sent: no node is the primary")
+            connection = self._connections[whom] = await self.connect(self.access._replace(node=primaries[0]))
+        await self.use_run_tables(connection, whom == "primary")
+        return connection
+
+    async def _disconnect(self, whom: str) -> None:
+        if whom in self._connections:
+            await self._connections.pop(whom).close()
+
+    async def ask_write(self, statement: str, *values: Any) -> Rows:
+        """Execute a statement on the primary. Outside a transaction it commits by itself."""
+        return await self.ask("primary", statement, *values)
+
+    async def ask_read(self, statement: str, *values: Any) -> Rows:
+        """Execute a read-only statement on the node that the option `reads` selects."""
+        return await self.ask(self._read_route, statement, *values)
+
+    async def ask_own(self, statement: str, *values: Any) -> Rows:
+        """Execute a statement on this client's own node."""
+        return await self.ask("own", statement, *values)
+
+    @property
+    def _read_route(self) -> str:
+        return "own" if self.access.options["reads"] == "any" else "primary"
+
+    async def ask(self, whom: str, statement: str, *values: Any) -> Rows:
+        """Execute a statement in the open transaction, or else on the "own" or the "primary" connection."""
+        if (
+            self._txn_connection is not None and self._txn_error
+        ):  # the server may have rolled back, and would commit this statement on its own
+            raise Definite(self._txn_error)
+        connection = self._txn_connection or await self._get_connection(whom)
+        if self.table_prefix:
+            statement = TABLE_NAME.sub(rf"\1 {self.table_prefix}", statement)
+        try:
+            return await connection.ask(statement, *values)
+        except (Definite, Indefinite) as error:
+            self._txn_error = str(error) or type(error).__name__
+            if isinstance(error, Indefinite) or str(error).startswith(self.READ_ONLY):  # after a demotion, look for the new primary
+                await self._disconnect(whom)
+            raise
+
+    async def in_transaction(self, body: Callable[[], Answer[Any]], writes: bool = True) -> Any:
+        """Run `body` as a transaction, or as part of the open one. Every failure before COMMIT was sent is raised as Definite."""
+        if self._txn_connection is not None:
+            return await _call_body(body)
+        whom = "primary" if writes else self._read_route
+        connection = await self._get_connection(whom)
+        self._txn_connection, self._txn_error = connection, ""
+        try:
+            await self.begin(whom)
+            answer = await _call_body(body)
+            if self._txn_error:  # the body caught the error
+                raise Definite(self._txn_error)
+        except (Definite, Indefinite) as error:
+            await self._roll_back(whom)
+            raise Definite(str(error)) from error
+        except BaseException:
+            await self._disconnect(whom)
+            raise
+        finally:
+            self._txn_connection = None
+        try:
+            await connection.ask("commit")
+        except BaseException as error:
+            await self._disconnect(whom)
+            if isinstance(error, Indefinite) and not writes:
+                raise Definite(str(error)) from error
+            raise
+        return answer
+
+    async def _roll_back(self, whom: str) -> None:
+        if whom in self._connections:
+            try:
+                await self._connections[whom].ask("rollback")
+            except (Definite, Indefinite):
+                await self._disconnect(whom)
+
+    async def read(self, key: str, ext: Ext = None) -> Any:
+        """Return a register's value, or None if it was never written."""
+        return _decode_register(await self.ask_read(READ_REGISTER_SQL, key))
+
+    async def write(self, key: str, value: Any, ext: Ext = None) -> None:
+        """Write a register."""
+        await self.put(key, value)
+
+    async def cas(self, key: str, old: Any, new: Any, ext: Ext = None) -> bool:
+        """Compare and set in one statement. An old value of None means that the key must not exist."""
+        if old is None:
+            return await self.insert_new("insert into things (name, value) values (%s, %s)", key, json.dumps(new))
+        statement = "update things set value = %s where name = %s and value = %s"
+        return await self.update_rows(statement, json.dumps(new), key, json.dumps(old))
+
+    async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
+        """Run a transaction of list appends and reads, with one statement for each."""
+        return await self._run_micro_ops(micro_ops, READ_LIST_SQL, self.append_to, _decode_list)
+
+    async def rw_txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
+        """Run a transaction of register writes and reads, with one statement for each."""
+        return await self._run_micro_ops(micro_ops, READ_REGISTER_SQL, self.put, _decode_register)
+
+    async def put(self, key: str, value: Any) -> None:
+        """Write a register, within the open transaction if there is one."""
+        await self.ask_write(self.PUT.format("value"), key, json.dumps(value))
+
+    async def append_to(self, key: str, value: Any) -> None:
+        """Append an element to a list in the open transaction: in place or by read-modify-write, as the option `appends` says."""
+        if self.access.options["appends"] == "in-place":
+            await self.ask_write(self.APPEND, key, json.dumps(value))
+            return
+        longer = [*_decode_list(await self.ask_write(READ_LIST_SQL, key)), value]
+        await self.ask_write(self.PUT.format("items"), key, json.dumps(longer)[1:-1])
+
+    async def _run_micro_ops(
+        self, micro_ops: Sequence[MicroOp], read: str, write: Callable[[str, Any], Awaitable[None]], decode: Callable[[Any], Any]
+    ) -> list[list[Any]]:
+        writes = any(f != "r" for f, _, _ in micro_ops)
+        whom = "primary" if writes else self._read_route
+
+        async def body() -> list[list[Any]]:
+            done = []
+            for f, key, value in micro_ops:
+                if f == "r":
+                    done.append([f, key, decode(await self.ask(whom, read, key))])
+                else:
+                    await write(key, value)
+                    done.append([f, key, value])
+            return done
+
+        return list(await self.in_transaction(body, writes))
+
+    async def transaction(self, body: Callable[[OpenTransaction], Answer[Any]], ext: Ext = None) -> Any:
+        """Run an interactive transaction. It goes to the primary, since it is not yet known whether it will write."""
+        return await self.in_transaction(lambda: body(_SqlTransaction(self)))
+
+    async def transfer(self, source: str, target: str, amount: int, ext: Ext = None) -> None:
+        """Move an amount between two accounts by reading both balances and writing the new ones."""
+
+        async def body(txn: OpenTransaction) -> None:
+            transaction: Any = txn
+            balances = {account: await transaction.get(account) or 0 for account in (source, target)}
+            await transaction.put(source, balances[source] - amount)
+            await transaction.put(target, balances[target] + amount)
+
+        await self.transaction(body)
+
+    async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
+        """Return the accounts' balances, read by one statement and so from one snapshot."""
+        placeholders = ", ".join(["%s"] * len(accounts))
+        return {
+            name: int(value)
+            for name, value in await self.ask_read(f"select name, value from things where name in ({placeholders})", *accounts)
+        }
+
+    async def increase(self, name: str, amount: int, ext: Ext = None) -> None:
+        """Add to a counter."""
+        await self.ask_write(self.ADD_TO, name, str(amount))
+
+    async def value(self, name: str, ext: Ext = None) -> int:
+        """Return a counter's value."""
+        return int(await self.read(name) or 0)
+
+    async def current(self, name: str, ext: Ext = None) -> int:
+        """Return a counter's value (the name that the capability Increments uses)."""
+        return await self.value(name)
+
+
+class _SqlTransaction:
+    """An open transaction: each call is a statement."""
+
+    def __init__(self, client: SqlClient) -> None:
+        self._client = client
+
+    async def get(self, key: str) -> Any:
+        """Return a register's value, or the list if the key was appended to."""
+        rows = await self._client.ask_write("select value, items from things where name = %s", key)
+        return _decode_list([row[1:] for row in rows]) if rows and rows[0][1] is not None else _decode_register(rows)
+
+    async def put(self, key: str, value: Any) -> None:
+        """Write a register."""
+        await self._client.put(key, value)
+
+    async def append(self, key: str, value: Any) -> None:
+        """Append an element to a list."""
+        await self._client.append_to(key, value)
+
+
+async def _call_body(body: Callable[[], Answer[Any]]) -> Any:
+    result = body()
+    return await result if inspect.isawaitable(result) else result
+
+
+def _decode_register(rows: Sequence[Sequence[Any]]) -> Any:
+    return json.loads(rows[0][0]) if rows and rows[0][0] is not None else None
+
+
+def _decode_list(rows: Sequence[Sequence[Any]]) -> list[Any]:
+    return json.loads(f"[{rows[0][0]}]") if rows and rows[0][0] is not None else []

@@ -1,0 +1,38 @@
+"""Explains a failed connection to a SQL server if its cause is TLS.
+
+These servers negotiate TLS inside their own protocol and require client certificates per account, so a plain handshake would not show the
+cause. It is matched in the English error messages of libpq, OpenSSL, PyMySQL and the servers.
+"""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from typing import Any
+
+from splitbrain.targets.preflight_errors import AccessError
+from splitbrain.targets.tls import CERTIFICATE_HINT, get_tls_files, uses_tls
+
+CERTIFICATE_REQUIRED_PHRASES = ("requires a valid client certificate", "certificate required")
+CERTIFICATE_REJECTED_PHRASES = ("unknown ca", "bad certificate", "certificate expired", "unsupported certificate", "certificate authentication failed", *CERTIFICATE_REQUIRED_PHRASES)
+
+
+def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
+    """Return an error with a hint for the node named `called`, or None if TLS is not the cause."""
+    text, files = str(error).lower(), get_tls_files(options)
+    if "has group or world access" in text:
+        message, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"
+    elif "certificate verify failed" in text and files.ca:
+        message, hint = f"the certificate of {called} is not accepted with ca={files.ca}", "give the CA that signed it, or leave out -o ca"
+    elif files.cert and any(phrase in text for phrase in CERTIFICATE_REJECTED_PHRASES):
+        message = f"{called} rejects the client certificate {files.cert}"
+        hint = "give -o cert=FILE -o key=FILE of a certificate for this user that the server's CA has signed and that has not expired"
+    elif any(phrase in text for phrase in CERTIFICATE_REQUIRED_PHRASES):
+        message, hint = f"{called} wants a client certificate", CERTIFICATE_HINT
+    elif "insecure transport" in text:
+        message, hint = f"{called} accepts only TLS connections", "add -o tls=true"
+    elif uses_tls(options) and "server" in text and ("does not support ssl" in text or "doesn't support" in text):
+        message, hint = f"{called} does not offer TLS", "leave out the options tls, cert, key and ca"
+    else:
+        return None
+    return AccessError(message, "nothing was touched", hint)

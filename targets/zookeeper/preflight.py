@@ -1,0 +1,147 @@
+"""The preflight check of a running ZooKeeper: roles, failover time, existing data, and the faults that could damage it.
+
+A run in a user's project must not damage existing data, and must not begin if the system is already broken. The four-letter commands `srvr`
+and `conf` are used where they are enabled. Otherwise the client protocol reveals everything except the leader and the version.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Mapping
+from typing import Any
+
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.targets.database import display_name, display_names, serving_nodes
+from splitbrain.targets.preflight_errors import AccessError, diagnose_no_answer
+from splitbrain.targets.zookeeper.topology import LEADER_MODES, ZNODE_PREFIX, PORT, CONFIG_ZNODE, ServerStatus, list_children, compute_failover_s, run_root, read_status, walk_tree, connect, send_four_letter_command
+from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection
+
+QUERY_TIMEOUT_S = 3.0
+MAX_ZNODES_INSPECTED = 2000
+MAX_ZXID_GAP = 10_000  # the most transactions that other clients are assumed to make during the check
+IMPOSSIBLE_VERSION = 2**31 - 1  # a version that the root never has
+DEFAULT_FAULTS = ("partition", "pause", "kill")
+SESSION_ENDING_FAULTS = (*DEFAULT_FAULTS, "restart", "stop", "memory", "power")
+ROLES = {"leader": "primary", "standalone": "primary", "follower": "replica"}
+LOGIN_ERRORS = ("NoAuthError", "AuthFailedError", "SessionClosedRequireSaslError")
+LOGIN_HINT = "export ZOOKEEPER_PASSWORD=…; add -o user=NAME -o password=env:ZOOKEEPER_PASSWORD of somebody who may"
+UNKNOWN_ROLE = "server; srvr is switched off, so it does not say whether it leads"
+
+
+async def inspect_zookeeper(site: Site, options: Mapping[str, Any]) -> Survey:
+    """Query all servers. Raise UsageError for several ensembles or a user who may not write; SetupError if a server does not answer."""
+    nodes = serving_nodes(site)
+    statuses = dict(zip(nodes, await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True))
+    roles = {node.name: ROLES.get(each.mode, each.mode) or UNKNOWN_ROLE for node, each in statuses.items()}
+    versions = {node.name: each.version for node, each in statuses.items()}
+    if without_quorum := [node for node, each in statuses.items() if not each.serves]:
+        return Survey(
+            roles=roles, versions=versions, trouble=f"{display_names(without_quorum)} serves nobody: too few servers reach each other"
+        )
+    if not await _is_one_ensemble(statuses, site, options):
+        raise UsageError(f"{display_names(nodes)} are not servers of one ensemble", "nothing was touched", "test one: --service")
+    async with _open_session(nodes[0], site, options) as connection:
+        await _check_write_permission(connection, nodes[0])
+        members, (znodes, ephemeral) = await _count_voters(connection), await _count_user_znodes(connection)
+    destructive = _find_destructive_faults(ephemeral, bool(options["fsync"])) if znodes else {}
+    return Survey(
+        roles=roles,
+        versions=versions,
+        failover_s=await _read_failover_s(nodes[0], site, options) if len(nodes) > 1 else None,
+        holds=f"{'more than ' * (znodes > MAX_ZNODES_INSPECTED)}{format_count(min(znodes, MAX_ZNODES_INSPECTED), 'znode')}" if znodes else "",
+        losing=destructive,
+        trouble=f"its settings name {members} servers, and {len(nodes)} of them run here" if members > len(nodes) else "",
+        faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in destructive),
+    )
+
+
+async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) -> ServerStatus:
+    try:
+        return await read_status(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)))
+    except OSError as error:
+        raise await diagnose_no_answer(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error) from error
+
+
+@contextlib.asynccontextmanager
+async def _open_session(node: Node, site: Site, options: Mapping[str, Any]) -> AsyncIterator[ZookeeperConnection]:
+    """Yield an open session. Raise AccessError if the login is refused, and SetupError if the server does not answer."""
+    try:
+        async with connect(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S))) as connection:
+            yield connection
+    except (Definite, Indefinite, OSError) as error:
+        if any(kind in str(error) for kind in LOGIN_ERRORS):
+            raise AccessError(f"{display_name(node)} refuses this login: {error}", "nothing was touched", LOGIN_HINT) from error
+        raise await diagnose_no_answer(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error) from error
+
+
+async def _is_one_ensemble(statuses: Mapping[Node, ServerStatus], site: Site, options: Mapping[str, Any]) -> bool:
+    """Return whether the servers form one ensemble, which has one leader.
+
+    If `srvr` is disabled, zxids decide. Opening a session is a transaction, so within one ensemble a session on each server in turn, and
+    then on the first again, sees increasing zxids that are close together.
+    """
+    if all(each.mode for each in statuses.values()):
+        return sum(each.mode in LEADER_MODES for each in statuses.values()) <= 1
+    zxids: list[int] = []
+    for node in [*statuses, next(iter(statuses))]:
+        async with _open_session(node, site, options) as connection:
+            await connection.ask("sync", "/")
+            await connection.ask("exists", "/")
+            zxids.append(connection.last_zxid)
+    return len(statuses) == 1 or (zxids == sorted(set(zxids)) and zxids[-1] - zxids[0] < MAX_ZXID_GAP)
+
+
+async def _check_write_permission(connection: ZookeeperConnection, node: Node) -> None:
+    """Raise AccessError if this user may not create znodes. The multi's second request always fails, so nothing is created."""
+    try:
+        await connection.multi([("create", f"{run_root('check')}"), ("check", "/", IMPOSSIBLE_VERSION)])
+    except Refused as error:
+        if error.kind == "NoAuthError":
+            raise AccessError(f"{display_name(node)} lets this user create no znode below /", "nothing was touched", LOGIN_HINT) from error
+        if error.kind != "BadVersionError":
+            raise
+
+
+async def _count_voters(connection: ZookeeperConnection) -> int:
+    """Return the number of voting servers in the ensemble's configuration, or 0 if it is not available."""
+    try:
+        data, _ = await connection.ask("get", CONFIG_ZNODE)
+    except Refused:  # before 3.5
+        return 0
+    lines = (data or b"").decode(errors="replace").splitlines()
+    return sum(line.startswith("server.") and ":observer" not in line for line in lines)
+
+
+async def _count_user_znodes(connection: ZookeeperConnection) -> tuple[int, int]:
+    """Return the number of znodes that belong neither to ZooKeeper nor to a run, and how many of those are ephemeral."""
+    tops = [f"/{child}" for child in await list_children(connection, "/") if child != "zookeeper" and not child.startswith(ZNODE_PREFIX)]
+    found: dict[str, Any] = {}
+    for top in tops:
+        if len(found) <= MAX_ZNODES_INSPECTED:
+            found |= await walk_tree(connection, top, MAX_ZNODES_INSPECTED)
+    return len(found), sum(bool(stat and stat.ephemeralOwner) for stat in found.values())
+
+
+def _find_destructive_faults(ephemeral: int, syncs: bool) -> dict[str, str]:
+    """Return kind of fault -> the damage that it could do to existing data."""
+    found: dict[str, str] = {}
+    if ephemeral:
+        reason = f"{format_count(ephemeral, 'znode')} of it belong{'s' * (ephemeral == 1)} to somebody's session, which such a fault may end"
+        found = dict.fromkeys(SESSION_ENDING_FAULTS, reason)
+    if not syncs:
+        found["power"] = "forceSync is off: after a power cut the last writes are gone"
+    return found
+
+
+async def _read_failover_s(node: Node, site: Site, options: Mapping[str, Any]) -> float | None:
+    """Return the failover time from the server's `conf`, else from its container's variables; None if neither has it."""
+    text = await send_four_letter_command(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), "conf")
+    settings = dict(line.split("=", 1) for line in text.splitlines() if "=" in line)
+    if {"tickTime", "syncLimit"} <= settings.keys():
+        return compute_failover_s(int(settings["tickTime"]), int(settings["syncLimit"]))
+    return float(options["T"]) if options.get("T") else None

@@ -1,0 +1,92 @@
+"""A fake database whose nodes lag behind, and a run against it."""
+
+import asyncio
+import time
+from types import SimpleNamespace
+
+from splitbrain.checkers.set_full import SetFull
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.check.case import extract_phases
+from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.run.load_driver import LoadDriver
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.events import EventLog
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.workloads.set import SetWorkload
+from tests.harness.fake_fault_backend import FakeFaultBackend
+
+NODES = [Node(f"n{i + 1}", i) for i in range(3)]
+
+
+class LaggingDatabase:
+    """A set on three nodes. n3 lags, and catches up `in_s` seconds after it is first asked. No node has the elements in `lost`."""
+
+    def __init__(self, in_s, lost=()):
+        self.added, self.lost, self.in_s, self.asked = [], set(lost), in_s, None
+
+    @property
+    def caught_up(self):
+        self.asked = self.asked or time.monotonic()
+        return time.monotonic() - self.asked >= self.in_s
+
+    def shown(self, node):
+        return [n for n in self.added if n not in self.lost and (node != "n3" or n < 3 or self.caught_up)]
+
+
+class Client:
+    def __init__(self, access):
+        self.store, self.node = access.options["store"], access.node.name
+
+    async def open(self):
+        pass
+
+    async def close(self):
+        pass
+
+    async def add(self, name, element, ext=None):
+        self.store.added.append(element)
+
+    async def elements(self, name, ext=None):
+        return self.store.shown(self.node)[:: -1 if self.node == "n2" else 1]  # in any order
+
+
+class PlainTarget(Target):
+    name = "plain"
+
+    def client_class(self):
+        return Client
+
+    async def ready(self, access):
+        return None
+
+
+def run_set_workload(folder, target, store, final_wait=30.0, **planned):
+    """Run without faults. Return (the verdict, the event `final-reads`, the ok ops of the final phase, the printed lines)."""
+
+    async def drive_run():
+        events, options = EventLog(folder / "events.jsonl"), {"ready_timeout": 0.2, "T": None, "store": store}
+        plan = Plan("plain", workload="set", rate=200.0, healthy=0.05, time_limit=0.1, final_wait=final_wait, **planned)
+        instance, cluster = target(options), SimpleNamespace(nodes=NODES, plane=FakeFaultBackend([0]))
+        view = SimpleNamespace(on_op=lambda op: None, say=printed.append)
+        workload = SetWorkload(WorkloadContext([node.name for node in NODES], 6, "", {}, "", 1))
+
+        def access(name):
+            return Access(next(node for node in NODES if node.name == name), cluster, options, 1.0)
+
+        setup = Setup(plan, instance, SetWorkload, {}, type(cluster), workload.context.nodes)
+        driven = LoadDriver(setup, Running(instance, cluster, access), workload, events, view, folder, asyncio.Event())
+        driven.settle_s = 0.1
+        await driven.run(lambda: await_recovery(instance, cluster, access, events))
+        return events.seen
+
+    printed = []
+    events = asyncio.run(drive_run())
+    history, phases = read_history(folder / "history.jsonl"), extract_phases(events)
+    verdict = SetFull().check(history, CheckContext(nodes=["n1", "n2", "n3"], phases=phases, is_run=True))
+    final_reads_event = next((event for event in events if event["event"] == "final-reads"), None)
+    begun = next(phase.start for phase in phases if phase.name == "final")
+    return verdict, final_reads_event, [op for op in history.ops if op.time >= begun and op.type == "ok"], printed
