@@ -27,7 +27,30 @@ from splitbrain.checkers.list_append import fast_verdict
 from splitbrain.checkers.list_append.checker import check_list_txns
 from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.checkers.weak_isolation import fast
-from testkit.checkers import agreement, compare_linearizable, compare_list_append, compare_monitors, compare_objects, compare_rw_register, compare_sequential, compare_serial, compare_sessions, compare_set_full, compare_staleness, compare_weak_isolation, oracle_linearizable, oracle_list_append, oracle_memory, oracle_monitors, oracle_objects, oracle_rw_register, oracle_serial, oracle_set_full, oracle_weak_isolation, special_purpose
+from testkit.checkers import (
+    agreement,
+    compare_linearizable,
+    compare_list_append,
+    compare_monitors,
+    compare_objects,
+    compare_rw_register,
+    compare_sequential,
+    compare_serial,
+    compare_sessions,
+    compare_set_full,
+    compare_staleness,
+    compare_weak_isolation,
+    oracle_linearizable,
+    oracle_list_append,
+    oracle_memory,
+    oracle_monitors,
+    oracle_objects,
+    oracle_rw_register,
+    oracle_serial,
+    oracle_set_full,
+    oracle_weak_isolation,
+    special_purpose,
+)
 from testkit.checkers.histories_list_append import valid_history
 
 # Averages per history that a batch must reach, if it counts them. Histories that are short, valid and free of crashes would show little.

@@ -3,8 +3,8 @@
     ./dev bench client_relay [SECONDS]
 
 One server answers 1 and 16 clients, which each wait for their response, in a private network namespace. The nft rules ("marks") are the
-alternative to the relay for blocking only the run's own connections: they look up each packet's address and port. They need root, `nft` and
-the ports of all clients; the relay needs none of these.
+alternative to the relay for blocking only the run's own connections: they look up each packet's address and port. They need root, `run_nft`
+and the ports of all clients; the relay needs none of these.
 """
 
 from __future__ import annotations
@@ -79,7 +79,10 @@ async def measure(site: Site, seconds: float) -> None:
     direct, relayed = site.endpoint(NODE, 1), side.site(site, "n1").endpoint(NODE, 1)
     try:
         for clients in (1, 16):
-            rates = {"directly": await measure_rate(direct, clients, seconds), "through the relay": await measure_rate(relayed, clients, seconds)}
+            rates = {
+                "directly": await measure_rate(direct, clients, seconds),
+                "through the relay": await measure_rate(relayed, clients, seconds),
+            }
             if shutil.which("nft"):
                 run_nft(NFT_RULES)
                 rates["with marks"] = await measure_rate(direct, clients, seconds)

@@ -16,6 +16,7 @@ import tempfile
 from typing import Any
 
 from fault_table import add_fault_row
+
 from validation import TOP
 
 CLUSTERS = ("local", "docker", "ssh")
@@ -56,7 +57,13 @@ def main() -> int:
     for cluster in sys.argv[1:] or CLUSTERS:
         found, code = run_tour("disk_clusters", cluster)
         for row in found:
-            add_fault_row(row["fault"], row["cluster"], row["mechanism"], describe_effect(row["fault"], row["measured"]), describe_recovery(row["after_heal"]))
+            add_fault_row(
+                row["fault"],
+                row["cluster"],
+                row["mechanism"],
+                describe_effect(row["fault"], row["measured"]),
+                describe_recovery(row["after_heal"]),
+            )
         failed += code != 0
     return 1 if failed else 0
 

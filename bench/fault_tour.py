@@ -15,6 +15,7 @@ import sys
 import tempfile
 
 from fault_table import add_fault_row
+
 from validation import TOP
 
 PROCESS_FAULTS = ("kill", "stop", "pause", "slow_cpu", "memory", "fds", "scheduling", "restart", "rolling")
@@ -31,7 +32,11 @@ FAULTS_BY_CLUSTER = {
 
 def main() -> int:
     """Run the requested tours. Return 1 if one did not finish."""
-    chosen = {sys.argv[1]: tuple(sys.argv[2:])} if sys.argv[2:] else {name: FAULTS_BY_CLUSTER[name] for name in sys.argv[1:] or FAULTS_BY_CLUSTER}
+    chosen = (
+        {sys.argv[1]: tuple(sys.argv[2:])}
+        if sys.argv[2:]
+        else {name: FAULTS_BY_CLUSTER[name] for name in sys.argv[1:] or FAULTS_BY_CLUSTER}
+    )
     failed = 0
     for cluster, faults in chosen.items():
         with tempfile.TemporaryDirectory() as folder:

@@ -91,7 +91,14 @@ def _nested(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> b
 
 
 def _wrong_types(rng: random.Random, data: bytes, real: list[tuple[str, bytes]]) -> bytes:
-    fields = {"index": "0", "time": "0", "process": "0", "type": '"invoke"', "f": json.dumps(rng.choice(FUNCTIONS)), "value": rng.choice(ODD_VALUES)}
+    fields = {
+        "index": "0",
+        "time": "0",
+        "process": "0",
+        "type": '"invoke"',
+        "f": json.dumps(rng.choice(FUNCTIONS)),
+        "value": rng.choice(ODD_VALUES),
+    }
     lines = []
     for index in range(rng.randint(1, 9)):
         line = dict(

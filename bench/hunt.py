@@ -17,9 +17,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from validation import TOP, Validation, select_cases, read_int_option, run_splitbrain
-
 from splitbrain.harness.experiments.search.corpus import Corpus
+from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 NATS, ETCD = "https://github.com/nats-io/nats-server/issues/", "https://github.com/etcd-io/etcd/issues/"
 SET_WORKLOAD, OWN_BUILD = "--workload set --healthy 2", "bench/own_build.py:"
@@ -129,7 +128,12 @@ def run_search(name: str, limit_s: int) -> dict[str, Any]:
 
 def main() -> int:
     """Run the cases that the command line names, or all of them."""
-    validation, names, jobs, limit_s = Validation("hunt"), select_cases([*PUBLISHED, *SEARCHES]), read_int_option("jobs", 1), read_int_option("for", 600)
+    validation, names, jobs, limit_s = (
+        Validation("hunt"),
+        select_cases([*PUBLISHED, *SEARCHES]),
+        read_int_option("jobs", 1),
+        read_int_option("for", 600),
+    )
     seeds = range(1, read_int_option("runs", 3) + 1)
     cases = {f"search {name}, {limit_s} s": partial(run_search, name, limit_s) for name in names if name in SEARCHES}
     cases |= {f"{name}, seed {seed}": partial(try_published, name, seed) for seed in seeds for name in names if name in PUBLISHED}

@@ -17,6 +17,7 @@ import time
 from typing import Any
 
 from fault_table import add_fault_row
+
 from validation import FIGURES, TOP, describe_commit
 
 sys.path.insert(0, str(TOP))
@@ -94,7 +95,11 @@ async def measure_degraded_links(lab: Lab, plane: AgentPlane) -> None:
             jitter_ms=10,
         )
         await row(
-            "loss 20 % in bursts", ONE_WAY, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2, correlation=0.75
+            "loss 20 % in bursts",
+            ONE_WAY,
+            lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost",
+            loss=0.2,
+            correlation=0.75,
         )
         await row("loss 20 %", ONE_WAY, lambda: f"{100 - udp(2000)['came'] / 20:.1f} % of 2000 datagrams lost", loss=0.2)
         await row("duplicate 20 %", ONE_WAY, lambda: f"{udp(1000)['copies'] / 10:.1f} % of 1000 datagrams twice", duplicate=0.2)
@@ -113,13 +118,18 @@ async def measure_degraded_links(lab: Lab, plane: AgentPlane) -> None:
         )
         for kbit, size in ((1000, 300_000), (10_000, 3_000_000)):
             await row(
-                f"rate {kbit} kbit/s", ONE_WAY, lambda size=size: f"{measure_link(near, N2_ADDRESS, 'bulk', size)['kbit']:.0f} kbit/s of TCP", rate_kbit=kbit
+                f"rate {kbit} kbit/s",
+                ONE_WAY,
+                lambda size=size: f"{measure_link(near, N2_ADDRESS, 'bulk', size)['kbit']:.0f} kbit/s of TCP",
+                rate_kbit=kbit,
             )
         fast = measure_link(near, N2_ADDRESS, "bulk", 200_000_000)["kbit"] / 1e6
         assert (await plane.shape("1", BOTH_WAYS, delay_ms=0.001))["in_place"]
         slow = measure_link(near, N2_ADDRESS, "bulk", 30_000_000)["kbit"] / 1e6
         await plane.undo("1")
-        add_fault_row("a link that is carried, not worsened", "local", "userspace", f"{slow:.2f} Gbit/s of TCP", f"{fast:.2f} Gbit/s of TCP")
+        add_fault_row(
+            "a link that is carried, not worsened", "local", "userspace", f"{slow:.2f} Gbit/s of TCP", f"{fast:.2f} Gbit/s of TCP"
+        )
 
 
 async def measure_reset_and_flap(lab: Lab, plane: AgentPlane) -> None:
@@ -202,7 +212,9 @@ async def measure() -> None:
         figures = await measure_partition_speed(lab, plane)
         print(f"  3-node cut, {PARTITION_COUNT} times: {figures}", flush=True)
         with (FIGURES / "faults_speed.jsonl").open("a") as file:
-            file.write(json.dumps({"commit": describe_commit(), "case": "3-node cut on a bridge", "cuts": PARTITION_COUNT, **figures}) + "\n")
+            file.write(
+                json.dumps({"commit": describe_commit(), "case": "3-node cut on a bridge", "cuts": PARTITION_COUNT, **figures}) + "\n"
+            )
         measured = (
             "applied in {apply_ms[median]} ms (at most {apply_ms[max]}), all nodes within {cut_apart_ms[median]} ms ({cut_apart_ms[max]})"
         )

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from fault_table import add_fault_row
+
 from validation import TOP
 
 sys.path.insert(0, str(TOP))
@@ -69,7 +70,9 @@ class LinkRows:
             assert found["in_place"], found
             got = await self.send_traffic("bulk", size)
             await self.undo_fault()
-            add_fault_row(f"rate {kbit} kbit/s", self.cluster, found["mechanism"], f"{got['kbit']:.0f} kbit/s of TCP", await self.describe_link())
+            add_fault_row(
+                f"rate {kbit} kbit/s", self.cluster, found["mechanism"], f"{got['kbit']:.0f} kbit/s of TCP", await self.describe_link()
+            )
         flap_loss = "{:.0f} % of 1500 datagrams lost"
         flapping = await self.plane.flap("1", BOTH_WAYS, down_s=0.25, up_s=0.25)
         await self.measure_fault("flap, period 500 ms", flapping, 1500, lambda s: flap_loss.format(100 - s["came"] / 15))

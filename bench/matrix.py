@@ -19,12 +19,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import msgspec
-from validation import FIGURES, TOP, describe_commit
 
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments.matrix import Row, read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, read_measurements
-from splitbrain.harness.experiments.matrix_table import select_pattern_results, format_pattern_results, format_matrix_table
-from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.experiments.matrix_table import format_matrix_table, format_pattern_results, select_pattern_results
+from validation import FIGURES, TOP, describe_commit
 
 DOCS = TOP / "docs"
 BLOCK = re.compile(r"(<!-- matrix: (.+?) -->\n).*?(<!-- end -->)", re.DOTALL)
@@ -43,7 +43,8 @@ def import_figures(target: str) -> None:
     per_commit = Counter(commits.get(figure.run, now) for figure in found.values())
     if len(per_commit) > 1:
         print(
-            f"{path.name} has figures of {len(per_commit)} commits: {', '.join(f'{times} of {name}' for name, times in per_commit.most_common())}"
+            f"{path.name} has figures of {len(per_commit)} commits: "
+            f"{', '.join(f'{times} of {name}' for name, times in per_commit.most_common())}"
         )
     lines = [
         json.dumps({"commit": commits.get(figure.run, now), **msgspec.to_builtins(figure)}, ensure_ascii=False) + "\n"
@@ -58,7 +59,11 @@ def _find_matrix_folder(target: str) -> Path:
 
 def load_matrices() -> dict[str, tuple[list[Row], list[Measurement]]]:
     """Return the rows and the stored figures of each target that has patterns."""
-    rows = {name: read_matrix_rows(_find_matrix_folder(name)) for name in list_registered("targets") if getattr(find("targets", name), "matrix", None)}
+    rows = {
+        name: read_matrix_rows(_find_matrix_folder(name))
+        for name in list_registered("targets")
+        if getattr(find("targets", name), "matrix", None)
+    }
     return {name: (mine, read_measurements(FIGURES / f"matrix-{name}.jsonl", mine)) for name, mine in rows.items()}
 
 

@@ -11,7 +11,12 @@ from pathlib import Path
 from typing import Any
 
 LINE = '{"index":%d,"time":%d,"process":%d,"type":"%s","f":"%s","value":%s,"error":null,"node":"n%d","ext":null}\n'
-FUNCTIONS = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "set-object": ("add", "remove"), "priority-queue": ("insert", "poll")}
+FUNCTIONS = {
+    "queue": ("enqueue", "dequeue"),
+    "stack": ("push", "pop"),
+    "set-object": ("add", "remove"),
+    "priority-queue": ("insert", "poll"),
+}
 
 
 class SequentialObject:

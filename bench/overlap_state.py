@@ -133,7 +133,9 @@ def read_network(pid: int) -> dict[str, Any]:
     inside = ("nsenter", "-t", str(pid), "-n")
     addresses = re.sub(r"^\d+: |@if\d+|\\ +valid_lft.*", "", read_output(*inside, "ip", "-o", "addr"), flags=re.M).splitlines()
     routing = {
-        f"ip {family} {what}": read_output(*inside, "ip", family, what).splitlines() for family in ("-4", "-6") for what in ("rule", "route")
+        f"ip {family} {what}": read_output(*inside, "ip", family, what).splitlines()
+        for family in ("-4", "-6")
+        for what in ("rule", "route")
     }
     queues = re.sub(r"qdisc (\w+) \S+", r"\1", read_output(*inside, "tc", "qdisc", "show")).splitlines()
     tables = read_output(*inside, "nft", "-s", "list", "ruleset")
@@ -169,7 +171,9 @@ def list_differences(before: Any, after: Any, where: str = "") -> list[str]:
     """Return a line for each difference between two states, showing both values."""
     if isinstance(before, dict) and isinstance(after, dict):
         keys = dict.fromkeys([*before, *after])
-        return [line for key in keys for line in list_differences(before.get(key), after.get(key), f"{where} / {key}" if where else str(key))]
+        return [
+            line for key in keys for line in list_differences(before.get(key), after.get(key), f"{where} / {key}" if where else str(key))
+        ]
     if json.dumps(before, default=str) == json.dumps(after, default=str):
         return []
     if isinstance(before, list) and isinstance(after, list):

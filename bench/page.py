@@ -13,9 +13,10 @@ from typing import Any
 
 from matrix import write_pages
 from peers import list_rows as peer_rows
-from validation import FIGURES, TOP
 from series_pages import write_series
 from sweep_systems import SYSTEMS
+
+from validation import FIGURES, TOP
 
 DOCS = TOP / "docs"
 SPEED_SECTION = """# Figures: the time of a check

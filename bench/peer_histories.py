@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from histories import write_kv, write_plume, write_txns
-from objects import make_conflict, generate_operations, write_history
+from objects import generate_operations, make_conflict, write_history
 
 Files = tuple[list[Path], Path | None]
 Rewriter = Callable[[Path], Path]

@@ -26,9 +26,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from peer_histories import Files, make_kv, find_etcd_logs, make_objects, make_sessions, make_ten_lines, make_txns
+from peer_histories import Files, find_etcd_logs, make_kv, make_objects, make_sessions, make_ten_lines, make_txns
+
+from dialects import rewrite_as_jepsen, rewrite_as_other_tool, rewrite_with_json_dumps
 from validation import FIGURES, TOP, describe_commit
-from dialects import rewrite_with_json_dumps, rewrite_as_other_tool, rewrite_as_jepsen
 
 PEERS = {  # tool -> its arguments before the file
     "elle": "append | rw",
@@ -77,15 +78,21 @@ def list_rows() -> Iterator[Row]:
     for size in (1000, 3000, 10_000, 100_000, MILLION):
         yield Row(f"list-append {size}", partial(make_txns, "append", size), (), "elle", ("append",))
     yield Row(f"list-append {MILLION}, a few stale reads", partial(make_txns, "append", MILLION, stale=RARE_STALE_SHARE), want=1)
-    yield Row(f"list-append {MILLION}, one stale read in 1000", partial(make_txns, "append", MILLION, stale=0.001), (), "elle", ("append",), 1)
+    yield Row(
+        f"list-append {MILLION}, one stale read in 1000", partial(make_txns, "append", MILLION, stale=0.001), (), "elle", ("append",), 1
+    )
     yield from (Row(f"list-append {MILLION}, {by}", partial(make_txns, "append", MILLION, spelled=how)) for by, how in dialects.items())
     yield Row(f"list-append {10 * MILLION}", partial(make_txns, "append", 10 * MILLION))
     yield Row("list-append 100000, converted to EDN", partial(make_txns, "append", 100_000), to="edn")
-    yield Row("list-append 100000, converted from Jepsen's EDN", partial(make_txns, "append", 100_000, spelled=rewrite_as_jepsen), to="jsonl")
+    yield Row(
+        "list-append 100000, converted from Jepsen's EDN", partial(make_txns, "append", 100_000, spelled=rewrite_as_jepsen), to="jsonl"
+    )
     registers = ("--as", "rw-register")
     yield Row(f"rw-register {MILLION}", partial(make_txns, "rw", MILLION), registers, "elle", ("rw",))
     yield Row(f"rw-register {MILLION}, a few stale reads", partial(make_txns, "rw", MILLION, stale=RARE_STALE_SHARE), registers, want=1)
-    yield Row(f"rw-register {MILLION}, one stale read in 1000", partial(make_txns, "rw", MILLION, stale=0.001), registers, "elle", ("rw",), 1)
+    yield Row(
+        f"rw-register {MILLION}, one stale read in 1000", partial(make_txns, "rw", MILLION, stale=0.001), registers, "elle", ("rw",), 1
+    )
     register = ("--as", "register")
     for size in (1000, 10_000, 100_000, MILLION):
         yield Row(f"kv {size}", partial(make_kv, size), register, "porcupine")

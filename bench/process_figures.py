@@ -18,6 +18,7 @@ from statistics import median
 from typing import Any
 
 from fault_table import add_fault_row
+
 from validation import TOP
 
 sys.path.insert(0, str(TOP))

@@ -33,7 +33,8 @@ def write_schedule(faults: tuple[str, ...], cycles: int) -> Path:
 def run_with_crashes(load: str, seed: int, faults: tuple[str, ...], cycles: int, fsync: str) -> dict[str, Any]:
     """Make one run. Return its exit code, how often each fault was exercised, and the numbers of acknowledged and lost writes."""
     command = (
-        f"run quorum_store {LOADS[load]} -o fsync={fsync} -o compaction=0.3 --schedule {write_schedule(faults, cycles)} --seed {seed} --healthy 1"
+        f"run quorum_store {LOADS[load]} -o fsync={fsync} -o compaction=0.3 --schedule {write_schedule(faults, cycles)} --seed "
+        f"{seed} --healthy 1"
         f" --time-limit {cycles * CYCLE_S + 1} --quiet --json --store {TOP / 'store' / 'crashes'}"
     )
     code, output, _ = run_splitbrain(*command.split())
@@ -54,7 +55,10 @@ def main() -> int:
     """Run the cases with fsync on, then the controls."""
     validation = Validation("crashes")
     for load, seed in RUNS:
-        validation.run_case(f"{load}, seed {seed}", lambda w=load, s=seed: expect_no_loss(run_with_crashes(w, s, ("kill", "power"), CYCLES, "always"), CYCLES))
+        validation.run_case(
+            f"{load}, seed {seed}",
+            lambda w=load, s=seed: expect_no_loss(run_with_crashes(w, s, ("kill", "power"), CYCLES, "always"), CYCLES),
+        )
     validation.run_case("fsync off, kill", lambda: expect_no_loss(run_with_crashes("set", 6, ("kill",), 3, "never"), 3))
 
     def expect_loss() -> dict[str, Any]:

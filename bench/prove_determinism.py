@@ -29,7 +29,9 @@ def find_histories() -> dict[str, list[Path]]:
     if not CORPORA.is_dir():
         return found
     for path in sorted(CORPORA.rglob("*")):
-        is_history = path.name in FOLDER_HISTORIES if path.is_dir() else path.parent.name not in FOLDER_HISTORIES and path.name != "manifest.tsv"
+        is_history = (
+            path.name in FOLDER_HISTORIES if path.is_dir() else path.parent.name not in FOLDER_HISTORIES and path.name != "manifest.tsv"
+        )
         if is_history:
             found.setdefault(path.relative_to(CORPORA).parts[0], []).append(path)
     return found

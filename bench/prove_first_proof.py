@@ -12,9 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from validation import Validation, select_cases, run_splitbrain
-
 from splitbrain.harness.store.events import read_events
+from validation import Validation, run_splitbrain, select_cases
 
 LIMIT_S = 120
 KINDS = {

@@ -23,7 +23,8 @@ import time
 from pathlib import Path
 from typing import Any
 
-from kill9_traces import NEED_HEAL, find_agent_pids, extract_kinds, read_parent_pid, find_leftovers, find_traces
+from kill9_traces import NEED_HEAL, extract_kinds, find_agent_pids, find_leftovers, find_traces, read_parent_pid
+
 from validation import TOP, Validation, run_splitbrain
 
 KILL_COUNT = 25
@@ -57,7 +58,11 @@ def write_schedule(turn: int, only: tuple[str, ...] = ()) -> Path:
 
     With `only`, it injects just these kinds, all at once.
     """
-    lines = [line for line in SCHEDULE_LINES if line[0] in only] if only else [SCHEDULE_LINES[(turn * 5 + i) % len(SCHEDULE_LINES)] for i in range(len(SCHEDULE_LINES))]
+    lines = (
+        [line for line in SCHEDULE_LINES if line[0] in only]
+        if only
+        else [SCHEDULE_LINES[(turn * 5 + i) % len(SCHEDULE_LINES)] for i in range(len(SCHEDULE_LINES))]
+    )
     text = ""
     for place, (fault, target, params) in enumerate(lines):
         at_s = 0.3 if only else 0.3 + max(0, place - INITIAL_FAULTS + 1) * STEP_S
@@ -159,7 +164,13 @@ def kill_harness(cluster: str, number: int) -> dict[str, Any]:
     code, output, _ = run_splitbrain("check", str(run.folder))
     after = run_heal(run)
     passed = not left and code in (0, 1, 2) and "Traceback" not in output and after["clean"]
-    figures = {"injected": injected, "active": sorted(extract_kinds(active)), "left_after_10s": left[:5], "gone_after_s": gone_s, "check": code}
+    figures = {
+        "injected": injected,
+        "active": sorted(extract_kinds(active)),
+        "left_after_10s": left[:5],
+        "gone_after_s": gone_s,
+        "check": code,
+    }
     return {"passed": passed, **figures, **after}
 
 
@@ -171,7 +182,12 @@ def start_faulty_run(cluster: str, time_limit: int) -> tuple[Run, set[str]]:
     """Start a run and wait until all of LASTING_FAULTS are active. Return the run and the kinds of its traces."""
     run = Run(cluster, write_schedule(0, LASTING_FAULTS), time_limit)
     deadline = time.monotonic() + READY_S
-    while run.folder is not None and len(run.list_injected()) < len(LASTING_FAULTS) and time.monotonic() < deadline and run.process.poll() is None:
+    while (
+        run.folder is not None
+        and len(run.list_injected()) < len(LASTING_FAULTS)
+        and time.monotonic() < deadline
+        and run.process.poll() is None
+    ):
         time.sleep(0.1)
     return run, extract_kinds(find_traces(run.id, run.list_agent_pids())) if run.folder is not None else set()
 
@@ -215,7 +231,7 @@ def kill_agent(cluster: str) -> dict[str, Any]:
 def kill_agent_and_watchdog(cluster: str, with_harness: bool) -> dict[str, Any]:
     """Kill the agent, its watchdog and their children at once, and optionally the harness.
 
-    Link faults must end when their leases expire. Only the kinds in `ONLY_HEAL` may remain, and `splitbrain heal` must remove them.
+    Link faults must end when their leases expire. Only the kinds in `NEED_HEAL` may remain, and `splitbrain heal` must remove them.
     """
     run, active = start_faulty_run(cluster, 40)
     if run.folder is None:

@@ -204,7 +204,8 @@ def check_serve(count: int) -> dict[str, Any]:
             _save_screenshot(driver, "serve")
             found = {}
             for where, what in (("words", "running"), ("words", ""), ("verdict", "invalid"), ("verdict", "")):
-                run_script("const at = document.getElementById(arguments[0]); at.value = arguments[1]; at.dispatchEvent(new Event('input'));"
+                run_script("const at = document.getElementById(arguments[0]); at.value = arguments[1]; at.dispatchEvent(new "
+"Event('input'));"
                     "at.dispatchEvent(new Event('change'))", where, what)  # fmt: skip
                 found[what] = run_script("return document.getElementById('count').textContent")
             run_script("document.querySelector('[data-column=\"1\"]').click()")

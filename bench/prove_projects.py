@@ -15,7 +15,7 @@ silent     the service that is paused to test the message about an unresponsive 
 logins     false if the system has no password that could be wrong
 control    two shell commands that apply and revert a safe setting; with that setting a run must be valid
 
-The part `left` checks that `splitbrain heal` removes what a killed run wrote, and keeps what a run with --keep-data wrote.
+The part `check_cleanup` checks that `splitbrain heal` removes what a killed run wrote, and keeps what a run with --keep-data wrote.
 
 The part `refused` tries runs that must not start: each must exit with 254 and one sentence, and change nothing. A [[refused]] table adds
 such a case: its name `what`, the shell commands `before` and `after`, and the run's `arguments`.
@@ -37,8 +37,9 @@ from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from validation import TOP, Validation, run_splitbrain
 from prove_long_runs import add_descendants
+
+from validation import TOP, Validation, run_splitbrain
 
 READY_S = 120.0
 EXIT_REFUSED = 254
@@ -214,7 +215,12 @@ def _signal_container(container: str, number: signal.Signals) -> None:
         os.kill(int(pid), number)
 
 
-PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {"control": check_control, "tested": check_verdict, "left": check_cleanup, "refused": check_refusals}
+PARTS: dict[str, Callable[[Project], dict[str, Any]]] = {
+    "control": check_control,
+    "tested": check_verdict,
+    "left": check_cleanup,
+    "refused": check_refusals,
+}
 
 
 def main() -> int:

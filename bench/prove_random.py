@@ -29,7 +29,10 @@ def find_leftovers() -> list[str]:
     """Return the latest run's leftovers: nft tables, containers, networks, volumes and processes."""
     found = [line.strip() for line in _read_output("nft", "list", "tables").splitlines() if f"splitbrain_{_read_latest_run_id()}" in line]
     for kind in (["ps", "-aq"], ["network", "ls", "-q"], ["volume", "ls", "-q"]):
-        found += [f"docker {kind[0]} {line}" for line in _read_output("docker", *kind, "--filter", f"label=splitbrain.run={_read_latest_run_id()}").split()]
+        found += [
+            f"docker {kind[0]} {line}"
+            for line in _read_output("docker", *kind, "--filter", f"label=splitbrain.run={_read_latest_run_id()}").split()
+        ]
     marked = f"SPLITBRAIN_RUN={_read_latest_run_id()}".encode()
     for path in Path("/proc").glob("[0-9]*/environ"):
         try:

@@ -19,9 +19,8 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from random import Random
 
-from validation import TOP, Validation, run_splitbrain
-
 from splitbrain.harness.core.registry import list_registered
+from validation import TOP, Validation, run_splitbrain
 
 RUNS, PARALLEL_RUNS, LIMIT_S = 100, 2, 6
 DEADLINE_S = 1 + LIMIT_S + 4 + 180  # healthy phase + faults + settling + setup, final reads and checks on a loaded machine
@@ -32,12 +31,14 @@ SAFE_SETTINGS = {
     "atomic registers": "--workload register -o mode=abd",
     "atomic sets": "--workload set -o mode=abd",
     "consensus": "--workload register -w cas=true -o mode=paxos",
-    "sessions, monotonic reads": f"--workload register -w hop=true {PATTERNS_ON} -o stamps=hlc -o sessions=all --consistency monotonic-reads",
+    "sessions, monotonic reads": f"--workload register -w hop=true {PATTERNS_ON} -o stamps=hlc -o sessions=all --consistency "
+    "monotonic-reads",
     "sessions, own writes": f"--workload register -w hop=true {PATTERNS_ON} -o stamps=hlc -o sessions=all --consistency read-your-writes",
     "counters": f"--workload counter {PATTERNS_ON} -o counters=crdt",
     "growing sets": f"--workload set {PATTERNS_ON}",
     "carts": f"--workload set -w reads=0.05 --rate 50 {PATTERNS_ON} -o siblings=vectors",
-    "observed-remove sets": f"--workload set -w removes=0.4 {PATTERNS_ON} -o removable=true -o adds_win=true --consistency read-your-writes",
+    "observed-remove sets": f"--workload set -w removes=0.4 {PATTERNS_ON} -o removable=true -o adds_win=true --consistency "
+    "read-your-writes",
     "causal delivery": "--workload causal -w hop=true -o mode=lww -o causal=true",
     "removable sets": f"--workload set -w removes=0.3 {PATTERNS_ON} -o removable=true --consistency monotonic-reads",
     "event log with snapshots": "--workload events -o mode=lww -o events=consensus -o snapshots=3 -o retries=keyed -o compaction=0.5",

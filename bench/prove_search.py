@@ -19,10 +19,9 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any
 
-from validation import TOP, Validation, select_cases, read_int_option, run_splitbrain
-
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.store.plan import Plan, write_plan
+from validation import TOP, Validation, read_int_option, run_splitbrain, select_cases
 
 SIDES = {"search": [], "random": ["--random"]}
 SEARCH_STORE, TURN_S = TOP / "store" / "prove-search", 60
@@ -143,7 +142,12 @@ def take_turns(sides: list[Side], until: float, lock: threading.Lock) -> None:
 
 def main() -> int:
     """Advance all trials, then store a row for each side of each finding."""
-    validation, jobs, until, lock = Validation("search"), read_int_option("jobs", 7), time.monotonic() + read_int_option("for", 10**9), threading.Lock()
+    validation, jobs, until, lock = (
+        Validation("search"),
+        read_int_option("jobs", 7),
+        time.monotonic() + read_int_option("for", 10**9),
+        threading.Lock(),
+    )
     for name in select_cases(FINDINGS):
         (SEARCH_STORE / name).mkdir(parents=True, exist_ok=True)
         write_plan(FINDINGS[name], SEARCH_STORE / name / "plan.toml")

@@ -15,9 +15,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from validation import Validation, select_cases, read_int_option, run_splitbrain
-
 from splitbrain.harness.store.toml_file import load_toml
+from validation import Validation, read_int_option, run_splitbrain, select_cases
 
 COMMON_OPTIONS = "--interval 4 --healthy 1 --time-limit 8 --rate 60 --nemesis"
 CASES = {  # name -> the anomaly, and the arguments of a run that shows it
@@ -31,7 +30,10 @@ CASES = {  # name -> the anomaly, and the arguments of a run that shows it
         "lost-write",
         f"quorum_store --workload set -o mode=lww -o read_level=LOCAL -o w=1 --final-wait 1 {COMMON_OPTIONS} partition,clock,delay",
     ),
-    "redis-no-persistence": ("lost-write", f"redis --nodes 1 --workload set -o topology=single -o persistence=none {COMMON_OPTIONS} kill,pause,clock"),
+    "redis-no-persistence": (
+        "lost-write",
+        f"redis --nodes 1 --workload set -o topology=single -o persistence=none {COMMON_OPTIONS} kill,pause,clock",
+    ),
     "redis-every-second": ("lost-write", f"redis --nodes 1 --workload set -o topology=single {COMMON_OPTIONS} power,pause,kill"),
 }
 MAX_SEEDS, REPLAYS = 5, 3

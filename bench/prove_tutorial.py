@@ -17,7 +17,7 @@ from typing import Any
 from validation import TOP, Validation, run_splitbrain
 
 sys.path.insert(0, str(TOP))
-from testkit.harness.doc_steps import EXIT_CODE_MARK, build_script, iter_steps, find_failed_steps
+from testkit.harness.doc_steps import EXIT_CODE_MARK, build_script, find_failed_steps, iter_steps
 
 PYTHON, PLATFORMS = "3.11", ("manylinux2014_x86_64", "manylinux_2_17_x86_64", "manylinux_2_28_x86_64")
 IMAGE = "splitbrain-tutorial"

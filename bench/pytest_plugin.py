@@ -38,7 +38,13 @@ def main() -> int:
         pairs = [(time_pytest(folder), time_pytest(folder, "-p", "no:splitbrain")) for _ in range(PAIRS)]
     with_, without = (statistics.median(each) for each in zip(*pairs, strict=True))
     costs = statistics.median(a - b for a, b in pairs)
-    row = {"commit": describe_commit(), "pairs": PAIRS, "with_ms": round(with_, 1), "without_ms": round(without, 1), "costs_ms": round(costs, 1)}
+    row = {
+        "commit": describe_commit(),
+        "pairs": PAIRS,
+        "with_ms": round(with_, 1),
+        "without_ms": round(without, 1),
+        "costs_ms": round(costs, 1),
+    }
     FIGURES.mkdir(exist_ok=True)
     with (FIGURES / "pytest_plugin.jsonl").open("a") as file:
         file.write(json.dumps(row) + "\n")

@@ -14,15 +14,15 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
 from hunt import PUBLISHED, SEARCHES
-from validation import FIGURES, TOP
 from prove_search import FINDINGS as SEARCHED
 from prove_search import SIDES
 
-from splitbrain.harness.experiments.track import read_track_results
-from splitbrain.harness.experiments.track_table import format_track_table
 from splitbrain.harness.check.findings import read_findings
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.experiments.track import read_track_results
+from splitbrain.harness.experiments.track_table import format_track_table
 from splitbrain.targets import FINDINGS
+from validation import FIGURES, TOP
 
 BLOCK = re.compile(r"(<!-- figures: (\w+) -->\n).*?(<!-- end of figures -->)", re.DOTALL)
 Row = dict[str, Any]
@@ -104,7 +104,9 @@ def comparison() -> Iterator[str]:
         behaviour_ratios += [counts[0] / counts[1]] if counts else []
         firsts = [f"{'' if exact else 'over '}{seconds:.0f} s" for seconds, exact in medians]
         shown = [f"{side['invalid']} of {side['runs']}" for side in both]
-        lines.append((name, *firsts, _format_speedup(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-"))
+        lines.append(
+            (name, *firsts, _format_speedup(ours, baseline), *shown, f"{counts[0]} : {counts[1]} in {minutes} min" if counts else "-")
+        )
     if not speeds or not behaviour_ratios:
         yield "Too few trials yet."
         return
@@ -112,7 +114,8 @@ def comparison() -> Iterator[str]:
     yield ""
     yield (
         f"On the {len(speeds)} of {len(lines)} findings for which it has a median, the search was at least "
-        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(behaviour_ratios):.2f} times as many behaviours "
+        f"{statistics.geometric_mean(speeds):.1f} times as fast. It saw {statistics.geometric_mean(behaviour_ratios):.2f} times as "
+        "many behaviours "
         "(geometric means)."
     )
 

@@ -16,12 +16,13 @@ from typing import Any
 
 from fault_table import add_fault_row
 from link_rows import BOTH_WAYS, LinkRows
+
 from validation import TOP
 
 sys.path.insert(0, str(TOP))
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
 from testkit.harness.ssh_hosts import Hosts
@@ -69,7 +70,9 @@ async def measure_resets(plane: Any, near: list[str], address: str, whole: Any) 
     errors = {(await client.communicate())[0].strip() for client in clients}
     late_ms = (time.monotonic() - start) * 1e3
     assert found["in_place"] and errors == {b"ConnectionResetError"}, (found, errors)
-    add_fault_row("reset", "ssh", found["mechanism"], f"{IDLE_CONNECTIONS} idle connections: ECONNRESET within {late_ms:.0f} ms", await whole())
+    add_fault_row(
+        "reset", "ssh", found["mechanism"], f"{IDLE_CONNECTIONS} idle connections: ECONNRESET within {late_ms:.0f} ms", await whole()
+    )
 
 
 async def measure() -> None:

@@ -20,14 +20,14 @@ from typing import Any
 
 import uvloop
 
-from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec
+from splitbrain.harness.core.protocols.target import Access, Node, Target
 from splitbrain.harness.core.readiness import await_ready
 from splitbrain.harness.run.orchestrator import _Orchestrator
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.runs import create_run_folder
-from splitbrain.harness.core.protocols.target import Access, Node, Target
 
 TOGETHER = 10  # runs at a time
 APART_S = 0.5  # between their starts: each begins by creating its tables or streams

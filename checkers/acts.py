@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import NEVER, to_hashable, format_value
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import has_named_key, is_keyed_by_tuples, check_all_have_keys
+from splitbrain.checkers.transactions.txns import NEVER, format_value, to_hashable
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import check_all_have_keys, has_named_key, is_keyed_by_tuples
 
 QUERY_FUNCTIONS = frozenset({"read", "read-init", "generate", "dequeue", "drain", "inc"})  # operations that request a value
 

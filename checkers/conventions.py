@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from splitbrain.harness.check.protocol import Otherwise
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.arrays.columns import NULL, TYPES, Columns
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.keys import has_named_key, is_pair
-from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
 from splitbrain.harness.check.assumptions import format_option
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.protocol import Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.arrays.columns import NULL, TYPES, Columns
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.keys import has_named_key, is_pair
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.txn_columns import TxnColumns
@@ -46,7 +46,9 @@ def validate_nil(nil: Any) -> None:
         raise UsageError(f"nil is {nil!r}", way_out="value: it found null; unknown: its result was not recorded")
 
 
-def suggest_register_assumptions(history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register") -> Iterator[Otherwise]:
+def suggest_register_assumptions(
+    history: History, verdict: Verdict, initial: Any, nil: str = "value", what: str = "a register"
+) -> Iterator[Otherwise]:
     """Yield other assumptions that might explain the anomalies: another initial value, unrecorded reads, or keyed values."""
     found = Counter(
         value
@@ -69,14 +71,18 @@ def _get_quoted_ops(history: History, anomaly: Anomaly) -> list[Op]:
 
 def suggest_initial_values(history: History, verdict: Verdict, initial: Any) -> Iterator[Otherwise]:
     """Yield other initial values that might explain the anomalies of an object with several registers."""
-    found = {str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _find_initial_candidates(history, verdict.anomalies)}
+    found = {
+        str(msgspec.json.decode(key)): msgspec.json.decode(value) for key, value in _find_initial_candidates(history, verdict.anomalies)
+    }
     if found:
         start = {**(initial or {}), **found}
         hint = f"assumes that every register starts as null; if they start as {_to_json(start)}: {format_option('initial', start)}"
         yield Otherwise({"initial": start}, hint)
 
 
-def _find_initial_candidates(history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value") -> list[tuple[str, str]]:
+def _find_initial_candidates(
+    history: History, anomalies: Sequence[Anomaly], initial: Any = None, nil: str = "value"
+) -> list[tuple[str, str]]:
     """Return the (key, value) pairs, as JSON, that a quoted read saw before any write of that value began.
 
     These are the candidates for the real initial value. Return none if they are outnumbered by earlier reads that saw the assumed initial
@@ -97,7 +103,9 @@ def _find_initial_candidates(history: History, anomalies: Sequence[Anomaly], ini
         and not columns.result.any()
         and (initial is None or type(initial) is int)
     ):
-        return _find_candidates_in_columns(columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil)
+        return _find_candidates_in_columns(
+            columns, dict(zip(first_reads, columns.rows(list(first_reads.values())).tolist(), strict=True)), initial, nil
+        )
     at, last = 0, max(first_reads.values(), default=-1)
     keyed = any(anomaly.key is not None for anomaly in anomalies)
     written, confirmed = set[str](), 0
@@ -127,7 +135,9 @@ def _find_writes(history: History, pairs: Collection[tuple[str, str]], keyed: bo
     sessions = get_session_columns(history)
     for op in history.ops if sessions is None else sessions.find_writers([tuple(map(msgspec.json.decode, pair)) for pair in pairs]):
         if op.is_client and op.type == INVOKE:
-            yield from (((key, value), op) for f, key, value in _iter_micro_ops(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs)
+            yield from (
+                ((key, value), op) for f, key, value in _iter_micro_ops(op, _key_of(op.value, keyed)) if f == "w" and (key, value) in pairs
+            )
 
 
 def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> int:
@@ -145,7 +155,9 @@ def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> i
     return sum(txn < begun.get(read, last) for read, txn in zip(key[reads].tolist(), owner[reads].tolist(), strict=True))
 
 
-def _find_candidates_in_columns(columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str) -> list[tuple[str, str]]:
+def _find_candidates_in_columns(
+    columns: Columns, asked: Mapping[tuple[str, str], int], initial: int | None, nil: str
+) -> list[tuple[str, str]]:
     """Do what `_find_initial_candidates` does, for the columns of a large register history.
 
     `asked` maps each (key, value) to the row of the first quoted completion that read it.

@@ -28,16 +28,16 @@ from typing import Any, ClassVar
 from splitbrain.checkers.enough_ops import find_missing_ops
 from splitbrain.checkers.exercised import NEVER, Gap, find_workload_gaps
 from splitbrain.checkers.provoked import assume_declared, find_fault_gaps
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
-from splitbrain.harness.history.history import History
-from splitbrain.harness.check.operator_commands import COMMAND, list_commands, explain_untested_commands
 from splitbrain.harness.check.failovers import find_failovers
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.check.operator_commands import COMMAND, explain_untested_commands, list_commands
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.clusters.backends.damaged_files import damaged_in
-from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, read_declared_conditions
 from splitbrain.harness.core.util.formatting import format_times
+from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load", "directed"})
 
@@ -68,7 +68,11 @@ class Coverage:
         for event in idle:
             if (kind_facts := faults.get(str(event.get("fault")))) and not kind_facts["why"]:
                 kind_facts["why"] = str(event.get("says"))
-        facts: dict[str, Any] = {"cluster": _describe_cluster(context), "faults": faults, "power": _measure_strength(intervals, history, context)}
+        facts: dict[str, Any] = {
+            "cluster": _describe_cluster(context),
+            "faults": faults,
+            "power": _measure_strength(intervals, history, context),
+        }
         if damaged := damaged_in(call.completion for call in history.calls(nemesis=True)):
             facts["damaged"] = damaged
         if left_out := [each for event in context.events if event.get("event") == "left-out" for each in event["containers"]]:
@@ -85,7 +89,11 @@ class Coverage:
         if commands := list_commands(intervals):
             facts["commands"] = commands
         declared = read_declared_conditions(context.events)
-        reasons = [*_explain_incomplete_run(context), *_explain_untested_faults(faults, context, declared), *explain_untested_commands(commands, idle)]
+        reasons = [
+            *_explain_incomplete_run(context),
+            *_explain_untested_faults(faults, context, declared),
+            *explain_untested_commands(commands, idle),
+        ]
         too_few = list(find_missing_ops(history, context, declared, intervals))
         gaps = [*too_few, *_find_gaps(declared, intervals, history, context)]
         # Too few successes also leave conditions unmet, so they alone are given as the reason.
@@ -149,7 +157,9 @@ def _explain_incomplete_run(context: CheckContext) -> Iterable[str]:
             yield f"{event.get('says')}, and its content is unknown"
 
 
-def _explain_untested_faults(faults: dict[str, dict[str, Any]], context: CheckContext, declared: DeclaredConditions | None) -> Iterable[str]:
+def _explain_untested_faults(
+    faults: dict[str, dict[str, Any]], context: CheckContext, declared: DeclaredConditions | None
+) -> Iterable[str]:
     """Yield a reason for each requested fault that the run did not test."""
     nodes = next((event["nodes"] for event in context.events if event.get("event") == "nodes"), ())
     for kind, facts in faults.items():
@@ -173,7 +183,9 @@ def _explain_untested_faults(faults: dict[str, dict[str, Any]], context: CheckCo
         yield f"none of the requested faults ({', '.join(faults)}) was in place and exercised"
 
 
-def _find_gaps(declared: DeclaredConditions | None, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> list[Gap]:
+def _find_gaps(
+    declared: DeclaredConditions | None, intervals: Sequence[FaultInterval], history: History, context: CheckContext
+) -> list[Gap]:
     """Return the conditions of the workload and the faults that the run did not meet."""
     if _find_killed_phase(context) or (declared is None and not context.requires):  # the run is incomplete, or follows a script
         return []

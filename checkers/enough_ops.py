@@ -10,12 +10,12 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from splitbrain.checkers.exercised import MORE_LOAD_HINT, NEVER, Gap, has_fixed_load, nodes_without_final
+from splitbrain.harness.check.intervals import FaultInterval
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.protocols.conditions import DeclaredConditions
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.intervals import FaultInterval
-from splitbrain.harness.core.op import INVOKE, OK
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.outline import Mask

@@ -11,9 +11,9 @@ import re
 from typing import Any, ClassVar
 
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INFO, Op
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load", "directed"})
 
@@ -36,7 +36,9 @@ class Exceptions:
                 counts[name] = counts.get(name, 0) + 1
                 example.setdefault(name, op)
         ranked = sorted(counts, key=lambda name: (-counts[name], name))[:MAX_CLASSES]
-        classes = [{"class": name, "count": counts[name], "example": example[name].index, "error": _format_error(example[name])} for name in ranked]
+        classes = [
+            {"class": name, "count": counts[name], "example": example[name].index, "error": _format_error(example[name])} for name in ranked
+        ]
         facts = {"info": sum(counts.values()), "classes": classes}
         return Verdict(True, facts=facts) if history.operations else Verdict("unknown", reason="the history has no client op", facts=facts)
 

@@ -11,10 +11,10 @@ from itertools import islice
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition, default_conditions
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.history.history import History
 
 MIN_OCCURRENCES = 5  # a condition that was met less often is mentioned
 SAMPLE_LINES = 2000  # if the workload declares no conditions, operation names are taken from this many invocations
@@ -175,4 +175,7 @@ def _describe_overlap(condition: Overlap) -> str:
 
 def _describe_read(condition: ReadAfterWrite, across_nodes: bool) -> str:
     when = " under load" if condition.under_load else ""
-    return f"{_join_names(condition.reads)}{when} followed a successful {_join_names(condition.writes)}{' on another node' if across_nodes else ''}"
+    return (
+        f"{_join_names(condition.reads)}{when} followed a successful "
+        f"{_join_names(condition.writes)}{' on another node' if across_nodes else ''}"
+    )

@@ -13,9 +13,9 @@ from functools import cache
 from typing import Any
 
 from splitbrain.checkers.final_reads import is_eventual
-from splitbrain.checkers.models import model_named, ruled_out, load_model_table, weakest
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.models import load_model_table, model_named, ruled_out, weakest
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
 # Both stale reads and lost data cause these, and their checkers do not tell which. Eventual consistency allows only the former.

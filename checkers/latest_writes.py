@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 
 from splitbrain.checkers.staleness_stats import ReadStaleness
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.losses import ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.history.history import History
 
 
 def check_latest_writes(
@@ -43,6 +43,10 @@ def check_latest_writes(
     reads: dict[Hashable, list[ReadResult]] = {key: [] for key in lost_keys}
     for measured in behind if lost_keys else ():
         if measured.key in lost_keys:
-            reads[measured.key].append(ReadResult(measured.read.call, int(measured.read.ret), () if measured.versions[0] else (measured.key,)))
-    found.lost = group_into_losses((gap for key in sorted(lost_keys, key=str) for gap in find_gaps({key: written[key]}, reads[key])), history)
+            reads[measured.key].append(
+                ReadResult(measured.read.call, int(measured.read.ret), () if measured.versions[0] else (measured.key,))
+            )
+    found.lost = group_into_losses(
+        (gap for key in sorted(lost_keys, key=str) for gap in find_gaps({key: written[key]}, reads[key])), history
+    )
     return [found] if found.acknowledged else []

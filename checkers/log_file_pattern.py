@@ -16,8 +16,8 @@ from typing import ClassVar
 from splitbrain.checkers.findings import Findings
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MATCH = "log-pattern"
 DEFAULT_PATTERN = r"(?i)\bpanic(ked|:)|\bassert(ion)? (failed|failure)|\bSIGSEGV\b|segmentation fault|fatal error:|AddressSanitizer"

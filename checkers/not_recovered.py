@@ -13,9 +13,9 @@ from __future__ import annotations
 from typing import Any, ClassVar
 
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, NEMESIS, OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 RUNS = frozenset({"load"})  # a directed run makes no faults to recover from
 

@@ -10,12 +10,12 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 
 from splitbrain.checkers.exercised import NEVER, Gap, describe_gap
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.failovers import find_failovers
 from splitbrain.harness.check.intervals import FaultInterval, get_affected_nodes
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FaultCondition, Interruption, Progress, Recovery
+from splitbrain.harness.history.history import History
 
 PRIMARY_DETECTION_DELAY_S = 2.5  # a new primary is seen this late if another node does not answer
 MIN_FAILOVER_TIMES = 2.0  # if no primary can be observed, a fault must last this many failover times
@@ -28,7 +28,9 @@ def assume_declared(context: CheckContext) -> DeclaredConditions:
     return DeclaredConditions(faults={kind: [Failover()] for kind in ("partition", "kill", "pause", "stop")}, elections=elections)
 
 
-def find_fault_gaps(declared: DeclaredConditions, intervals: Sequence[FaultInterval], history: History, context: CheckContext) -> Iterator[Gap]:
+def find_fault_gaps(
+    declared: DeclaredConditions, intervals: Sequence[FaultInterval], history: History, context: CheckContext
+) -> Iterator[Gap]:
     """Yield what the faults did not provoke. Kinds that were never exercised are skipped; the coverage checker reports those."""
     faults: dict[str, list[FaultInterval]] = {}
     for interval in intervals:
@@ -97,7 +99,9 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
         np.maximum.at(last, outline.node[done], outline.time[done])
         latest = dict(zip(outline.names, last.tolist(), strict=True))
         for each in spans:
-            nodes = get_affected_nodes(each.value).intersection(context.nodes) or context.nodes  # for a node without clients, the other nodes count
+            nodes = (
+                get_affected_nodes(each.value).intersection(context.nodes) or context.nodes
+            )  # for a node without clients, the other nodes count
             if any(latest.get(node, -1) > (each.end or NEVER) for node in nodes):
                 return ""
         return f"no operation succeeded on an affected node after a {kind} fault"

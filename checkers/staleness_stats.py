@@ -10,9 +10,9 @@ from collections.abc import Hashable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import Operation
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 
 QUANTILES = (0, 0.5, 0.95, 0.99, 1)
 MAX_REPORTED = 8

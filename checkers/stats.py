@@ -17,13 +17,13 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.history.arrays.columns import TYPES, Columns
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
-from splitbrain.harness.history.sessions import ABORTED_ERROR
-from splitbrain.harness.history.arrays.txn_columns import TxnColumns
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.arrays.columns import TYPES, Columns
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns
+from splitbrain.harness.history.arrays.txn_columns import TxnColumns
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.sessions import ABORTED_ERROR
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.outline import Mask, Outline
@@ -49,7 +49,7 @@ class Stats:
         by_f         {f: {"ok", "fail", "info"}}
         errors       {text: n} for the 8 most frequent errors
         ok_fraction  {f: the fraction of attempts that succeeded}
-        by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
+        count_ops_by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
         """
         invocations, by_f, errors = history.shared.get(self.name) or tally(history)
         for f, count in invocations.items():

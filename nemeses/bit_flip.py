@@ -18,7 +18,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, restart_damaged, fixed_minority, inject_damage
+from splitbrain.nemeses.shared.damage import CHOICES, PARAMS, RANGES, byte_range_error, fixed_minority, inject_damage, restart_damaged
 
 
 class BitFlip:

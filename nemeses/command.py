@@ -18,12 +18,12 @@ from functools import partial
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.cluster import Cluster, Completed
-from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Cluster, Completed
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
-from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.protocols.target import Node, list_secrets
 
 MAX_OUTPUT_CHARS = 4000  # the evidence keeps the last this many characters of stdout and of stderr

@@ -21,8 +21,8 @@ from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.fault import Outcome, Running, View
 from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane
 from splitbrain.harness.core.protocols.target import Membership as Members

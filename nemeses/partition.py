@@ -20,9 +20,9 @@ from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clien
 from splitbrain.harness.core.protocols.conditions import Failover, FaultCondition, Progress
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.nemeses.schedule.client_sides import CLIENT_SIDES, EVERYWHERE, OTHERS, OWN, TARGET, add_clients, mirror_for_clients
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
 from splitbrain.nemeses.shared import partition_shapes
-from splitbrain.nemeses.schedule.client_sides import EVERYWHERE, OTHERS, OWN, TARGET, CLIENT_SIDES, add_clients, mirror_for_clients
 from splitbrain.nemeses.shared.outcomes import proved, undone
 
 SIDES = ("one", "halves", "majority", "minority", "minority-third", "primary")  # shapes that are also node selectors for one side

@@ -22,7 +22,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Recovery
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.outcomes import verify_or_skip, undone
+from splitbrain.nemeses.shared.outcomes import undone, verify_or_skip
 
 
 class Power:

@@ -17,7 +17,7 @@ from typing import Any, ClassVar
 from splitbrain.harness.core.protocols.conditions import FaultCondition, Progress
 from splitbrain.harness.core.protocols.fault import Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, sample_links, degrade_links
+from splitbrain.nemeses.shared.link_quality import CHOICES, PARAMS, RANGES, degrade_links, sample_links
 from splitbrain.nemeses.shared.outcomes import undone
 
 

@@ -27,14 +27,22 @@ from splitbrain import forwarding
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
-    from splitbrain.harness.core.protocols import capabilities as capabilities
-    from splitbrain.harness.core import generators as generators
-    from splitbrain.harness.core.protocols.capabilities import Client as Client
-    from splitbrain.harness.core.protocols.capabilities import ErrorTable as ErrorTable
-    from splitbrain.harness.core.protocols.capabilities import Result as Result
     from splitbrain.harness.check.protocol import CheckContext as CheckContext
     from splitbrain.harness.check.protocol import Checker as Checker
     from splitbrain.harness.check.protocol import Model as Model
+    from splitbrain.harness.core import generators as generators
+    from splitbrain.harness.core.errors import Compacted as Compacted
+    from splitbrain.harness.core.errors import Definite as Definite
+    from splitbrain.harness.core.errors import Indefinite as Indefinite
+    from splitbrain.harness.core.errors import SetupError as SetupError
+    from splitbrain.harness.core.errors import Unsupported as Unsupported
+    from splitbrain.harness.core.errors import UsageError as UsageError
+    from splitbrain.harness.core.op import Op as Op
+    from splitbrain.harness.core.options import Option as Option
+    from splitbrain.harness.core.protocols import capabilities as capabilities
+    from splitbrain.harness.core.protocols.capabilities import Client as Client
+    from splitbrain.harness.core.protocols.capabilities import ErrorTable as ErrorTable
+    from splitbrain.harness.core.protocols.capabilities import Result as Result
     from splitbrain.harness.core.protocols.checker_spec import CheckerSpec as CheckerSpec
     from splitbrain.harness.core.protocols.checker_spec import Require as Require
     from splitbrain.harness.core.protocols.conditions import Failover as Failover
@@ -44,24 +52,11 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.conditions import Progress as Progress
     from splitbrain.harness.core.protocols.conditions import ReadAfterWrite as ReadAfterWrite
     from splitbrain.harness.core.protocols.conditions import Recovery as Recovery
-    from splitbrain.harness.core.errors import Compacted as Compacted
-    from splitbrain.harness.core.errors import Definite as Definite
-    from splitbrain.harness.core.errors import Indefinite as Indefinite
-    from splitbrain.harness.core.errors import SetupError as SetupError
-    from splitbrain.harness.core.errors import Unsupported as Unsupported
-    from splitbrain.harness.core.errors import UsageError as UsageError
     from splitbrain.harness.core.protocols.fault import Fault as Fault
     from splitbrain.harness.core.protocols.fault import Outcome as Outcome
     from splitbrain.harness.core.protocols.fault import View as View
-    from splitbrain.harness.history.format import Format as Format
-    from splitbrain.harness.history.history import History as History
-    from splitbrain.harness.history.seen import Seen as Seen
-    from splitbrain.harness.core.op import Op as Op
-    from splitbrain.harness.core.options import Option as Option
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
-    from splitbrain.harness.report.panel import Panel as Panel
-    from splitbrain.harness.report.panel import RunData as RunData
     from splitbrain.harness.core.protocols.target import Access as Access
     from splitbrain.harness.core.protocols.target import Membership as Membership
     from splitbrain.harness.core.protocols.target import Node as Node
@@ -70,14 +65,19 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.target import Site as Site
     from splitbrain.harness.core.protocols.target import Target as Target
     from splitbrain.harness.core.protocols.target import Wheel as Wheel
-    from splitbrain.harness.testing.calls import Judged as Judged
-    from splitbrain.harness.testing.calls import check as check
-    from splitbrain.harness.testing.calls import run as run
-    from splitbrain.harness.core.verdict import Anomaly as Anomaly
-    from splitbrain.harness.core.verdict import Verdict as Verdict
     from splitbrain.harness.core.protocols.workload import Completion as Completion
     from splitbrain.harness.core.protocols.workload import Workload as Workload
     from splitbrain.harness.core.protocols.workload import WorkloadContext as WorkloadContext
+    from splitbrain.harness.core.verdict import Anomaly as Anomaly
+    from splitbrain.harness.core.verdict import Verdict as Verdict
+    from splitbrain.harness.history.format import Format as Format
+    from splitbrain.harness.history.history import History as History
+    from splitbrain.harness.history.seen import Seen as Seen
+    from splitbrain.harness.report.panel import Panel as Panel
+    from splitbrain.harness.report.panel import RunData as RunData
+    from splitbrain.harness.testing.calls import Judged as Judged
+    from splitbrain.harness.testing.calls import check as check
+    from splitbrain.harness.testing.calls import run as run
     from splitbrain.nemeses.shared.outcomes import proved as proved
     from splitbrain.nemeses.shared.outcomes import undone as undone
     from splitbrain.workloads.final_reads import insist as insist

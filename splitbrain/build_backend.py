@@ -1,7 +1,7 @@
 """Builds the package: setuptools makes the wheel, and this adds a `.pth` file that Python reads when it starts.
 
-Why it exists  programs written for former versions begin with `from harness.workload import Workload`. At that point nothing of Splitbrain
-               has been imported, so only a `.pth` file can help, and setuptools cannot add one.
+Why it exists  programs written for former versions begin with `from harness.core.protocols.workload import Workload`. At that point nothing
+               of Splitbrain has been imported, so only a `.pth` file can help, and setuptools cannot add one.
 Relies on      wheels being zip files whose RECORD names each file with its hash (PEP 427); this applies to normal and editable wheels.
 """
 

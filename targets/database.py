@@ -21,10 +21,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Service, Site, Target
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.targets.preflight_errors import run_preflight
 from splitbrain.targets.tls import build_context
 

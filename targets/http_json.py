@@ -66,7 +66,9 @@ class JsonConnection:
         try:
             return status, msgspec.json.decode(answer) if answer else None
         except ValueError as error:
-            raise Indefinite(f"sent, then: status {status}, no JSON: {answer[:MAX_QUOTED_BYTES].decode(errors='replace').strip()!r}") from error
+            raise Indefinite(
+                f"sent, then: status {status}, no JSON: {answer[:MAX_QUOTED_BYTES].decode(errors='replace').strip()!r}"
+            ) from error
 
     async def exchange(self, path: str, body: Any) -> tuple[int, bytes]:
         """Send a JSON body, and return the status and the raw response body. Raise Indefinite if the response is missing."""

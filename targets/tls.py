@@ -14,9 +14,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 TLS_OPTIONS: Mapping[str, Option] = {
     "tls": Option(False, "connect by TLS; implied by cert and ca"),

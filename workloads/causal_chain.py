@@ -12,11 +12,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.generators import Dice, Generator, concurrent_keys, lift
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.capabilities import Register
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
-from splitbrain.harness.core.generators import Dice, Generator, concurrent_keys, lift
-from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import Completion, Workload
 
 CHAIN = (("read-init", None), ("write", 1), ("read", None), ("write", 2), ("read", None))

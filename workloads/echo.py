@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.generators import PENDING, Context, Generator
+from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.capabilities import Echo
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import WorkloadCondition
-from splitbrain.harness.core.generators import PENDING, Context, Generator
-from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.workload import Completion, Workload
 
 MIN_ECHOES = 5  # few are enough, since little can go wrong with an echo

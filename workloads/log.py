@@ -15,12 +15,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Log, TransactionalLog
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, lift
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import Log, TransactionalLog
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import MAX_TRIES, on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps

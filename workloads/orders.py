@@ -18,12 +18,12 @@ import time
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Orders
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import Orders
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 
@@ -170,7 +170,10 @@ class _Customers(Generator):
             changes.update(offered=self.offered + 1, opening=self.opening + 1)
         elif sample < rules.reads or not (live or self.unheard):
             first = max(1, self.offered - 1)
-            f, value = "read", {"offers": [f"{rules.prefix}{(self.n * OFFERS_PER_READ + i) % first}" for i in range(min(OFFERS_PER_READ, first))]}
+            f, value = (
+                "read",
+                {"offers": [f"{rules.prefix}{(self.n * OFFERS_PER_READ + i) % first}" for i in range(min(OFFERS_PER_READ, first))]},
+            )
         elif sample < rules.reads + rules.changes and self.changeable:
             offer, order, text = self.changeable[0]
             f, value = "change", {"offer": offer, "order": order, "text": text + 1}

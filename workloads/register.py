@@ -19,13 +19,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, concurrent_keys, on_threads
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Register
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import FinalRead, Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 

@@ -14,12 +14,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import Register
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator
 from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import Register
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload
 from splitbrain.workloads.register import select_register_checker
 

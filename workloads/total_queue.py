@@ -17,13 +17,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import AckQueue, Queue, Result
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.errors import Indefinite
 from splitbrain.harness.core.generators import PENDING, Context, Dice, Generator, any_of, on_threads, phases
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import AckQueue, Queue, Result
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import Overlap, ReadAfterWrite, WorkloadCondition
 from splitbrain.harness.core.protocols.workload import Completion, Workload, WorkloadContext
 from splitbrain.workloads.final_reads import insist, on_every_node
 from splitbrain.workloads.interactive import Steps, run_steps
@@ -106,7 +106,10 @@ class AckQueueWorkload(TotalQueueWorkload):
 
     def final(self) -> Any:
         """Acknowledge all open deliveries, whose elements other clients would not get, and then drain the queue."""
-        acks = [on_threads(_match_thread(at), insist({"f": "ack", "value": element}, tries=3)) for at, (_, element, _) in self.unacknowledged.items()]
+        acks = [
+            on_threads(_match_thread(at), insist({"f": "ack", "value": element}, tries=3))
+            for at, (_, element, _) in self.unacknowledged.items()
+        ]
         return phases(any_of(*acks), super().final()) if acks else super().final()
 
     def apply(self, client: Any, op: Op) -> Any:

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from splitbrain.harness.core.generators import repeat
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.capabilities import UniqueIds
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.conditions import Overlap, WorkloadCondition
-from splitbrain.harness.core.generators import repeat
-from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.workload import Completion, Workload
 
 

@@ -11,8 +11,8 @@ from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 UNEXPECTED, NIL, TOTAL, NEGATIVE = "unexpected-key", "nil-balance", "wrong-total", "negative-value"
 SEVERITY = (UNEXPECTED, NIL, TOTAL, NEGATIVE)

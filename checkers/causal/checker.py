@@ -8,11 +8,11 @@ from typing import ClassVar, NamedTuple
 
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
-from splitbrain.checkers.transactions.txns import JsonValue, to_hashable, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL, INFO
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 LINK, WRITE, READ = "causal-link", "causal-write", "causal-read"
 MODELS, SINGLE_PROCESS_MODELS = ("causal",), ("PRAM",)
@@ -66,7 +66,9 @@ class Causal:
             try:
                 wrong = find_first_violation(acts)
             except TooManyStatesError:
-                unknown_reason = unknown_reason or f"{format_key_prefix(key)}its crashed writes leave more than {MAX_STATES:,} possible states"
+                unknown_reason = (
+                    unknown_reason or f"{format_key_prefix(key)}its crashed writes leave more than {MAX_STATES:,} possible states"
+                )
                 continue
             if wrong is not None:
                 models = SINGLE_PROCESS_MODELS if wrong[1] == READ and _is_single_process(acts, wrong[0]) else MODELS

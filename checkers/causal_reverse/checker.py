@@ -9,11 +9,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
-from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 REVERSE, PHANTOM = "causal-reverse", "phantom-element"
 
@@ -112,7 +112,8 @@ def _explain_reversal(key: Hashable, read: Act, pair: ReversedPair) -> Anomaly:
     has, lacks = to_hashable(later.asked), to_hashable(missing.asked)
     who = f" by the same process {later.process}" if kind == "process" else ""
     message = (
-        f"{format_key_prefix(key)}read #{read.call}{read.place} has {format_value(has)} (written by #{later.call}) and lacks {format_value(lacks)}, whose write "
+        f"{format_key_prefix(key)}read #{read.call}{read.place} has {format_value(has)} (written by #{later.call}) and lacks "
+        f"{format_value(lacks)}, whose write "
         f"#{missing.call}{who} had ended at #{missing.ret}, before that one began"
     )
     ops = sorted({*read.ops, *later.ops, *missing.ops})

@@ -12,13 +12,13 @@ from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_ac
 from splitbrain.checkers.final_reads import PAUSE_NS, find_final_reads, is_eventual
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
 from splitbrain.checkers.transactions.txns import to_json_value
-from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.final_state import COUNTER_AMOUNT
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.history.history import History
 
 OUTSIDE, BACKWARDS, IMPOSSIBLE = "counter-out-of-bounds", "counter-went-back", "impossible-value"
 LINEARIZABLE = ("linearizable",)
@@ -102,7 +102,9 @@ class Counter:
                 values.append(value)
                 furthest = max(furthest, bounded.low - value, value - bounded.high)
                 if not ever[0] <= value <= ever[1]:
-                    findings.add(IMPOSSIBLE, (), partial(_explain_bounds, IMPOSSIBLE, key, BoundedRead(bounded.read, *ever), start=self.starts))
+                    findings.add(
+                        IMPOSSIBLE, (), partial(_explain_bounds, IMPOSSIBLE, key, BoundedRead(bounded.read, *ever), start=self.starts)
+                    )
                 elif not bounded.low <= value <= bounded.high:
                     session_check = own[bounded.read.call]
                     explain = _explain_final_read if bounded.read.call in final and is_eventual(context.expected) else _explain_bounds
@@ -220,7 +222,9 @@ def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> d
     return found
 
 
-def _check_against_session(read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]) -> SessionCheck:
+def _check_against_session(
+    read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]
+) -> SessionCheck:
     highest, demand = before
     back: tuple[str, ...] = ()
     if highest is not None and read.given < highest.given:
@@ -356,7 +360,8 @@ def _explain_decrease(key: Hashable, earlier: Act, later: Act, between: int, kin
     who = f" by process {later.process} itself" if kind == "process" else ""
     added = f", and {between} more was certainly added between them{who}" if between else ""
     message = (
-        f"{format_key_prefix(key)}read #{later.call}{later.place} gave {_format_read(later, start)}, though read #{earlier.call}{earlier.place}, which "
+        f"{format_key_prefix(key)}read #{later.call}{later.place} gave {_format_read(later, start)}, though read "
+        f"#{earlier.call}{earlier.place}, which "
         f"ended before it began, gave {_format_read(earlier, start)}{added}; nothing is ever subtracted"
     )
     witness = {"earlier": earlier.call, "later": later.call, "between": between, **({"initial": start} if start else {})}

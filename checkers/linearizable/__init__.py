@@ -6,7 +6,7 @@ history is linearizable exactly if the operations on each key are. So each key i
 - If its written values are unique, by the zone algorithm of Gibbons & Korach 1997, in O(n log n) (zones.py; fast.py for large histories).
 - Otherwise by a complete search, the just-in-time linearization of Lowe 2017 (search.py; frontier.py is the compiled version).
 
-window.py shrinks a violation to a few operations, and witness.py verifies those by brute force. A violation rules out linearizable and
+window.py shrinks a violation to a few operations, and verifier.py verifies those by brute force. A violation rules out linearizable and
 strict-serializable. The verdict is `unknown` if a key's search exceeds its budget of configurations, never because of a time limit.
 
 A *crashed* operation is one with an unknown outcome: it may take effect at any time after its invocation, or never.
@@ -43,4 +43,4 @@ MODELS = {
     ),
 }
 
-__getattr__ = lazy_getattr(__name__, LinearizableRegister="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, LinearizableRegister="checker", verify_witness="verifier")

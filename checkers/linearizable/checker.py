@@ -13,11 +13,11 @@ from splitbrain.checkers.conventions import NIL_HELP, suggest_register_assumptio
 from splitbrain.checkers.linearizable.operations import READ, WRITE, Operation, thaw
 from splitbrain.checkers.linearizable.prepared import prepare
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
-from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, make_weaker_checker, check_weaker_model, resolve_object_model
+from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, check_weaker_model, make_weaker_checker, resolve_object_model
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
+from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.core.verdict import Verdict
 
 
 class LinearizableRegister(LinearizabilityCheck):

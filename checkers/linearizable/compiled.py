@@ -9,8 +9,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, FAILED_CAS, READ, WRITE, Operation
-from splitbrain.checkers.linearizable.prepared import BEAM_WIDTHS, MAX_CRASHED_FOR_DIRECT_SEARCH, UNNEEDED, OutOfBudget, Prepared, Stuck, find_last_needed
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.prepared import (
+    BEAM_WIDTHS,
+    MAX_CRASHED_FOR_DIRECT_SEARCH,
+    UNNEEDED,
+    OutOfBudget,
+    Prepared,
+    Stuck,
+    find_last_needed,
+)
 
 if TYPE_CHECKING:
     import numpy as np
@@ -97,7 +105,7 @@ def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: 
     """Convert the operations to arrays. Return None if more operations are pending at once than a mask has bits."""
     import numpy as np
 
-    from splitbrain.checkers.linearizable.frontier import CALL, CRASH, RETURN, MAX_PENDING
+    from splitbrain.checkers.linearizable.frontier import CALL, CRASH, MAX_PENDING, RETURN
 
     live, kinds, events = prepared
     numbers: dict[Any, int] = {initial: 0}

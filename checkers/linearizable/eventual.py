@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
 from splitbrain.checkers.conventions import apply_nil_option
-from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, operations_by_key, freeze, show
+from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, show
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 UNDECIDED = "this checker cannot decide whether it is eventual-consistency"
 

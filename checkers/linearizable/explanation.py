@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, FAILED_CAS, READ, WRITE, Operation, show
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation, show
 from splitbrain.checkers.linearizable.prepared import Stuck, step
 from splitbrain.checkers.linearizable.zones import Conflict
 
@@ -118,7 +118,8 @@ def explain_stuck(stuck: Stuck, window: Sequence[Operation], operations: Sequenc
     begin = f"The register starts as {show(initial)}" if held is None else f"{held.text()}, so the register held {show(held.a)} then"
     states = " or ".join(show(state) for state in stuck.states)
     return (
-        f"these operations have no order: {'; '.join(descriptions)}. {begin}; when {stuck.op.text()} returns, every order of what came before "
+        f"these operations have no order: {'; '.join(descriptions)}. {begin}; when {stuck.op.text()} returns, every order of what "
+        "came before "
         f"leaves {states}, {_format_reason(stuck)}."
     ), _classify_stuck(stuck, operations, initial)
 

@@ -114,7 +114,9 @@ def _has_plain_keys(columns: Columns, keyed: str) -> bool:
     return bool(read_calls.any() and columns.null[read_calls].all())
 
 
-def _find_conflicting_zones(low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]) -> NDArray[np.int64]:
+def _find_conflicting_zones(
+    low: NDArray[np.int64], high: NDArray[np.int64], forward: NDArray[np.bool_], key: NDArray[np.int64]
+) -> NDArray[np.int64]:
     """Return the zones that conflict: overlapping forward zones of a key, and backward zones with the forward zone around them."""
     import numpy as np
 

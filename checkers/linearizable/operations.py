@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import is_keyed_by_tuples, check_all_have_keys
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK, Op
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import check_all_have_keys, is_keyed_by_tuples
 
 INFINITY = 1 << 62
 AFTER_WINDOW = INFINITY - 1  # it returned, but after the examined part of the history
@@ -25,8 +25,8 @@ _NAMES = {"read": READ, "write": WRITE, "cas": CAS, "get": READ, "put": WRITE, "
 class Operation(NamedTuple):
     """One operation on one key.
 
-    f          READ, WRITE, CAS or APPEND; NOT is a failed cas, which saw any value but `a`; HELD is a read that starts a window (window.py)
-               and sets the register to the value that it returned
+    f          READ, WRITE, CAS or APPEND; FAILED_CAS is a failed cas, which saw any value but `a`; HELD is a read that starts a window
+               (window.py) and sets the register to the value that it returned
     a          the value read or written, or the old value of a cas
     b          the new value of a cas
     call, ret  the positions between which it took effect

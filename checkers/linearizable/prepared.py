@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, INFINITY, FAILED_CAS, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, HELD, INFINITY, READ, WRITE, Operation
 
 MAX_CRASHED_FOR_DIRECT_SEARCH = 6  # up to this many crashed ops the complete search is fast
 BEAM_WIDTHS = (8, 32)  # configurations kept per state in the beam searches

@@ -27,8 +27,8 @@ These reductions lose no solution:
 - Of two configurations with the same state, the one with more operations satisfied, fewer applied and no more crashed ones used subsumes
   the other: it can do everything that the other can.
 - Of identical pending operations that are equally satisfied, the one that returns first is applied first.
-- All states that no later operation reads or compares (for strings, not even as a prefix) are merged into one, `LOST`. Only a write leaves
-  such a state, and it does so in the same way from each.
+- All states that no later operation reads or compares (for strings, not even as a prefix) are merged into one, `UNNEEDED`. Only a write
+  leaves such a state, and it does so in the same way from each.
 
 With many crashed operations, two cheap passes come first. If there is no order even with an unlimited supply of each crashed operation,
 there is none. If a beam search, which keeps only a few configurations per state, reaches the end, there is one. If Python does not decide
@@ -44,8 +44,18 @@ from collections.abc import Sequence
 from typing import Any
 
 from splitbrain.checkers.linearizable.crashed import CrashedOps, Uses
-from splitbrain.checkers.linearizable.operations import APPEND, HELD, FAILED_CAS, READ, WRITE, Operation
-from splitbrain.checkers.linearizable.prepared import BEAM_WIDTHS, MAX_CRASHED_FOR_DIRECT_SEARCH, UNNEEDED, OutOfBudget, Prepared, Stuck, find_last_needed, prepare, step
+from splitbrain.checkers.linearizable.operations import APPEND, FAILED_CAS, HELD, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.prepared import (
+    BEAM_WIDTHS,
+    MAX_CRASHED_FOR_DIRECT_SEARCH,
+    UNNEEDED,
+    OutOfBudget,
+    Prepared,
+    Stuck,
+    find_last_needed,
+    prepare,
+    step,
+)
 
 MAX_PYTHON_CONFIGS = 40_000  # configurations tried in Python before loading the compiled code, which takes half a second
 OVERWRITING = (WRITE, HELD)  # ops that overwrite any state, so they may go unobserved and may hide other writes
@@ -136,7 +146,7 @@ class _Liveness:
         self.cache: dict[Any, int] = {} if self.appends else self.last
 
     def canonical(self, state: Any, now: int) -> Any:
-        """Return the state, or `LOST` if no operation that has yet to return needs it."""
+        """Return the state, or `UNNEEDED` if no operation that has yet to return needs it."""
         if state is UNNEEDED:
             return UNNEEDED
         until = self.cache.get(state)

@@ -9,17 +9,27 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers.conventions import remap_initial_value, fail_nil_reads_in_columns, apply_nil_option, validate_nil
-from splitbrain.checkers.linearizable.operations import CAS, FAILED_CAS, READ, WRITE, Operation, operations_by_key, freeze, thaw, has_unique_values
+from splitbrain.checkers.conventions import apply_nil_option, fail_nil_reads_in_columns, remap_initial_value, validate_nil
+from splitbrain.checkers.linearizable.explanation import describe_next_ops, explain_conflict, explain_stuck
+from splitbrain.checkers.linearizable.operations import (
+    CAS,
+    FAILED_CAS,
+    READ,
+    WRITE,
+    Operation,
+    freeze,
+    has_unique_values,
+    operations_by_key,
+    thaw,
+)
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import search
-from splitbrain.checkers.linearizable.explanation import describe_next_ops, explain_conflict, explain_stuck
 from splitbrain.checkers.linearizable.window import shrink_window
 from splitbrain.checkers.linearizable.zones import find_zone_conflict
 from splitbrain.checkers.options import validate_options
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
 EXPLANATION_BUDGET = 20_000  # budget of configurations for finding the states for a message

@@ -20,10 +20,21 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, INFINITY, FAILED_CAS, READ, WRITE, Operation, operations_by_key, freeze
+from splitbrain.checkers.linearizable.operations import (
+    APPEND,
+    CAS,
+    FAILED_CAS,
+    HELD,
+    INFINITY,
+    READ,
+    WRITE,
+    Operation,
+    freeze,
+    operations_by_key,
+)
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 MAX_STATES = 500_000  # maximum number of (remaining ops, state) pairs
 

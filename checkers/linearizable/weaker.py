@@ -11,8 +11,8 @@ from typing import Any
 from splitbrain.checkers.linearizable.eventual import EventualRegister
 from splitbrain.checkers.models import model_named, weakest
 from splitbrain.harness.check.protocol import CheckContext, Checker
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 STRICT_MODELS = frozenset({"linearizable", "strict-serializable"})
 

@@ -1,14 +1,14 @@
 """Shrinks a violation to a small *window*: a few operations that still have no linearization, so that a person can check them by hand.
 
 Nobody can check a violation in 10,000 operations, but five are easy. An operation is dropped only if its absence cannot cause a violation.
-witness.py lists those cases, and verifies every window.
+verifier.py lists those cases, and verifies every window.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, HELD, AFTER_WINDOW, FAILED_CAS, READ, WRITE, Operation
+from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, APPEND, CAS, FAILED_CAS, HELD, READ, WRITE, Operation
 from splitbrain.checkers.linearizable.prepared import OutOfBudget, Stuck
 from splitbrain.checkers.linearizable.search import search
 

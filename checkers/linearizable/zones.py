@@ -52,7 +52,7 @@ class _Zone(NamedTuple):
 
 
 def find_zone_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | None:
-    """Return a few operations that have no linearization, or None if there is one. The written values must be unique (`unique_values`)."""
+    """Return a few operations that have no linearization, or None if there is one. Written values must be unique (`has_unique_values`)."""
     found = _find_conflict(operations, initial)
     return found and found._replace(ops=_add_evidence(found.ops, operations))
 
@@ -192,7 +192,12 @@ def _compare_zones(zones: list[_Zone]) -> Conflict | None:
     forward = sorted((zone for zone in zones if zone.least.ret < zone.most.call), key=lambda zone: zone.low)
     for before, after in pairwise(forward):
         if after.low < before.high:
-            return Conflict("overlap", [*_select_zone_witness(before), *_select_zone_witness(after)], [before.least, before.most], [after.least, after.most])
+            return Conflict(
+                "overlap",
+                [*_select_zone_witness(before), *_select_zone_witness(after)],
+                [before.least, before.most],
+                [after.least, after.most],
+            )
     lows = [zone.low for zone in forward]
     for zone in zones:
         if zone.least.ret < zone.most.call:
@@ -201,7 +206,9 @@ def _compare_zones(zones: list[_Zone]) -> Conflict | None:
         at = bisect_right(lows, zone.low) - 1
         if at >= 0 and zone.high < forward[at].high:
             outer = forward[at]
-            return Conflict("inside", [*_select_zone_witness(outer), *_select_zone_witness(zone)], [outer.least, outer.most], [zone.least, zone.most])
+            return Conflict(
+                "inside", [*_select_zone_witness(outer), *_select_zone_witness(zone)], [outer.least, outer.most], [zone.least, zone.most]
+            )
     return None
 
 

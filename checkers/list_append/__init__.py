@@ -14,7 +14,7 @@ The verdict is unknown if an element is appended twice to a key, if no read succ
 implies it, or if a snapshot model depends on the order of unread appends (unordered.py).
 
 Source: Kingsbury & Alvaro, Elle, PVLDB 2020. The differences from Elle are in versions.py (appends that were never read, writers with
-unknown outcome) and region.py.
+unknown outcome) and component_graph.py.
 """
 
 from __future__ import annotations
@@ -29,4 +29,4 @@ MODELS = {
     )
 }
 
-__getattr__ = lazy_getattr(__name__, ListAppend="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, ListAppend="checker", verify_witness="verifier")

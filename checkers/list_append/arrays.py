@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import APPEND, READ, to_hashable, find_missing_write
-from splitbrain.harness.history.arrays.columns import STRING
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.txn_columns import NEVER, TxnColumns
+from splitbrain.checkers.transactions.txns import APPEND, READ, find_missing_write, to_hashable
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK
+from splitbrain.harness.history.arrays.columns import STRING
+from splitbrain.harness.history.arrays.txn_columns import NEVER, TxnColumns
+from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:
     import numpy as np
@@ -157,7 +157,9 @@ def _pair_calls(history: History) -> tuple[list[int], list[int], list[int], list
             values.append(op.value)
             continue
         txn = open_.pop(process)
-        if type(op.value) is list and (op.value and not values[txn] if op.type == FAIL else find_missing_write(values[txn], op.value) is not None):
+        if type(op.value) is list and (
+            op.value and not values[txn] if op.type == FAIL else find_missing_write(values[txn], op.value) is not None
+        ):
             raise ValueError(op.value)
         outcome[txn], ends[txn] = op.type, at
         if op.type == OK:

@@ -13,23 +13,31 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
 from splitbrain.checkers.list_append.dependencies import TOO_MANY_PAIRS_REASON, Edges, has_too_many_pairs, infer_dependencies
-from splitbrain.checkers.list_append.unordered_explanation import explain_refutation
+from splitbrain.checkers.list_append.explanation import explain_cycle, explain_finding
 from splitbrain.checkers.list_append.final_state import count_lost_appends
 from splitbrain.checkers.list_append.phenomena import find_phenomena
-from splitbrain.checkers.list_append.explanation import explain_cycle, explain_finding
 from splitbrain.checkers.list_append.unordered import SNAPSHOT_MODELS, decide_snapshot_models, find_ties
+from splitbrain.checkers.list_append.unordered_explanation import explain_refutation
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import model_named, ruled_out
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.components import cyclic_components, strong_components, with_real_time
-from splitbrain.checkers.transactions.verdicts import DECIDED_WITHOUT_RW, DECIDED_MODELS, MAX_SHOWN, STRICT_SERIALIZABLE, build_verdict, select_findings, select_cycles
 from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
 from splitbrain.checkers.transactions.edges import RW, group_by_source
-from splitbrain.checkers.transactions.component_graph import ComponentGraph
-from splitbrain.checkers.transactions.txns import NEVER, Txn, read_list_txns, format_value
+from splitbrain.checkers.transactions.txns import NEVER, Txn, format_value, read_list_txns
+from splitbrain.checkers.transactions.verdicts import (
+    DECIDED_MODELS,
+    DECIDED_WITHOUT_RW,
+    MAX_SHOWN,
+    STRICT_SERIALIZABLE,
+    build_verdict,
+    select_cycles,
+    select_findings,
+)
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:
     from splitbrain.checkers.list_append.arrays import ListArrays
@@ -85,7 +93,9 @@ class ListAppend:
             return check_list_txns(txns, expected, UNTIMED_MODELS, "this file has only the order within each process")
         if _is_large(history) and (verdict := _check_with_arrays(history, expected)) is not None:
             return verdict
-        return check_list_txns(read_list_txns(history), expected, crowd=lambda: _check_with_arrays(history, expected) if not _is_large(history) else None)
+        return check_list_txns(
+            read_list_txns(history), expected, crowd=lambda: _check_with_arrays(history, expected) if not _is_large(history) else None
+        )
 
 
 def _is_large(history: History) -> bool:
@@ -145,7 +155,10 @@ def check_list_txns(
     }
     if versions.repeated is not None:
         key, element, first, second = versions.repeated
-        reason = f"{format_value(element)} is appended to {format_value(key)} twice (#{first}, #{second}): a read of it does not show which one it saw"
+        reason = (
+            f"{format_value(element)} is appended to {format_value(key)} twice (#{first}, #{second}): a read of it does not show "
+            "which one it saw"
+        )
         return Verdict("unknown", reason=reason, facts=facts)
     near = has_too_many_pairs(versions)
     if near and (verdict := crowd()) is not None:
@@ -163,7 +176,9 @@ def check_list_txns(
         return build_verdict(counts, anomalies, expected, facts, decided & DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON)
     # A snapshot model that allows these cycles may still depend on the order of unread appends.
     if found and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
-        unsettled, refuted = decide_snapshot_models(txns, _find_cyclic_groups(versions, edges), group_by_source(edges), find_ties(versions), violated)
+        unsettled, refuted = decide_snapshot_models(
+            txns, _find_cyclic_groups(versions, edges), group_by_source(edges), find_ties(versions), violated
+        )
         if unsettled is not None:
             decided, undecided = decided - unsettled.models, unsettled.reason if expected in unsettled.models else undecided
         if refuted is not None:

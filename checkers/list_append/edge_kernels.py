@@ -1,8 +1,8 @@
 """Kernels that infer dependencies for fast.py, by the rules of dependencies.py, for keys whose reads agree ("good" keys).
 
 A history has three edges per micro-op. `fill_graph` writes them without evidence, for the cycle test. `collect_cycle_edges` writes them
-with evidence, but only inside cyclic components. `Lists` in arrays.py and `Orders` in fast.py describe the arrays; `row` is (first, size,
-f, key, place). t is a transaction, m a micro-op and k a key.
+with evidence, but only inside cyclic components. `ListArrays` in arrays.py and `Orders` in fast.py describe the arrays; `row` is (first,
+size, f, key, place). t is a transaction, m a micro-op and k a key.
 
 Every reader of a key's last version precedes all its unread appends, which would take quadratically many edges. Two ladders of helper
 vertices keep this linear. Invariant: helper up + j reaches the writers of the key's unread appends from j on, and helper down + j reaches

@@ -117,7 +117,9 @@ class EventGraph:
                     return False
                 # A path from b's start to a's commit rules out "a before b".
                 paths = [(a, b, self._find_path(2 * b, 2 * a + 1)) for a, b in (pair, pair[::-1])]
-                closed = [RefutationLine(self.numbers[a], self.numbers[b], self._build_cycle(a, path)) for a, b, path in paths if path is not None]
+                closed = [
+                    RefutationLine(self.numbers[a], self.numbers[b], self._build_cycle(a, path)) for a, b, path in paths if path is not None
+                ]
                 if len(closed) == 2:
                     self.lines = _select_needed_lines(known, closed)
                     return False

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Mapping, Sequence
 from typing import Any
 
-from splitbrain.checkers.list_append.dependencies import Edges, Dependency
+from splitbrain.checkers.list_append.dependencies import Dependency, Edges
 from splitbrain.checkers.list_append.phenomena import Finding
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR, WW
 from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
-from splitbrain.checkers.transactions.txns import APPEND, Mop, Txn, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import APPEND, Mop, Txn, format_value, to_json_value
 from splitbrain.harness.core.verdict import Anomaly
 
 MAX_QUOTED = 8  # maximum number of list elements shown in full
@@ -29,7 +29,11 @@ def format_list(elements: Sequence[Hashable]) -> str:
 
 def format_mop(mop: Mop) -> str:
     """Format a micro-op."""
-    return f"append {format_value(mop.key)} {format_value(mop.value)}" if mop.kind == APPEND else f"r {format_value(mop.key)} {_format_read(mop.value)}"
+    return (
+        f"append {format_value(mop.key)} {format_value(mop.value)}"
+        if mop.kind == APPEND
+        else f"r {format_value(mop.key)} {_format_read(mop.value)}"
+    )
 
 
 def _format_read(elements: Sequence[Hashable] | None) -> str:
@@ -130,7 +134,8 @@ def _explain_garbage_read(finding: Finding, names: list[str]) -> str:
 
 def _explain_aborted_read(finding: Finding, names: list[str]) -> str:
     return (
-        f"{names[0]} failed and so never appended {format_value(finding.element)} to {format_value(finding.key)}, yet {names[1]} read it: a contradiction"
+        f"{names[0]} failed and so never appended {format_value(finding.element)} to {format_value(finding.key)}, yet {names[1]} read it: "
+        "a contradiction"
     )
 
 
@@ -143,13 +148,17 @@ def _explain_intermediate_read(finding: Finding, names: list[str]) -> str:
 def _explain_dirty_update(finding: Finding, names: list[str]) -> str:
     (dirty,), longest = finding.lists
     return (
-        f"{names[0]} failed, yet {names[2]} read {format_value(finding.key)} as {format_list(longest)}, where its {format_value(dirty)} comes before {format_value(finding.element)} "
+        f"{names[0]} failed, yet {names[2]} read {format_value(finding.key)} as {format_list(longest)}, where its "
+        f"{format_value(dirty)} comes before {format_value(finding.element)} "
         f"of {names[1]}: {names[1]} built on a write that never happened, a contradiction"
     )
 
 
 def _explain_duplicate(finding: Finding, names: list[str]) -> str:
-    return f"{names[0]} read {format_value(finding.key)} with {format_value(finding.element)} twice, though it was appended at most once: a contradiction"
+    return (
+        f"{names[0]} read {format_value(finding.key)} with {format_value(finding.element)} twice, though it was appended at most once: a "
+        "contradiction"
+    )
 
 
 def _explain_incompatible(finding: Finding, names: list[str]) -> str:

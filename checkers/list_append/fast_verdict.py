@@ -11,21 +11,37 @@ from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Mapping, MutableSequence, Sequence, Set
 from typing import TYPE_CHECKING, Any, cast
 
-from splitbrain.checkers.list_append.arrays import ListArrays, Decoder
-from splitbrain.checkers.list_append.dependencies import TOO_MANY_PAIRS_REASON, Edges, Dependency, infer_key_edges
-from splitbrain.checkers.list_append.unordered_explanation import explain_refutation
-from splitbrain.checkers.list_append.fast import CycleEdges, VersionOrders, Suspects, count_facts, build_dependency_graph, find_cycle_edges, infer_version_orders, find_suspects
-from splitbrain.checkers.list_append.phenomena import Finding, find_fractured_reads, find_key_phenomena, find_txn_phenomena
+from splitbrain.checkers.list_append.arrays import Decoder, ListArrays
+from splitbrain.checkers.list_append.dependencies import TOO_MANY_PAIRS_REASON, Dependency, Edges, infer_key_edges
 from splitbrain.checkers.list_append.explanation import explain_cycle, explain_finding
+from splitbrain.checkers.list_append.fast import (
+    CycleEdges,
+    Suspects,
+    VersionOrders,
+    build_dependency_graph,
+    count_facts,
+    find_cycle_edges,
+    find_suspects,
+    infer_version_orders,
+)
+from splitbrain.checkers.list_append.phenomena import Finding, find_fractured_reads, find_key_phenomena, find_txn_phenomena
 from splitbrain.checkers.list_append.unordered import SNAPSHOT_MODELS, Refutation, Tie, decide_snapshot_models, find_ties
+from splitbrain.checkers.list_append.unordered_explanation import explain_refutation
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import ruled_out
-from splitbrain.checkers.transactions.verdicts import DECIDED_WITHOUT_RW, DECIDED_MODELS, MAX_SHOWN, build_verdict, select_findings, select_cycles
+from splitbrain.checkers.transactions.array_graph import Components, Graph, find_components, is_acyclic
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
 from splitbrain.checkers.transactions.lazy_txns import LazyTxns
-from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import APPEND, READ, Mop, Txn, format_value
-from splitbrain.checkers.transactions.array_graph import Components, Graph, find_components, is_acyclic
+from splitbrain.checkers.transactions.verdicts import (
+    DECIDED_MODELS,
+    DECIDED_WITHOUT_RW,
+    MAX_SHOWN,
+    build_verdict,
+    select_cycles,
+    select_findings,
+)
 from splitbrain.harness.compiled.parallel import run_both
 from splitbrain.harness.core.op import FAIL, INFO, OK
 from splitbrain.harness.core.verdict import Verdict
@@ -87,7 +103,9 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
         tied = [(rank_of[tie[0]], tie) for tie in find_ties(versions)]
         others = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in infer_key_edges(versions, key)]
     bad_key_edges = [(first.number, second.number, why.kind) for first, second, why, _ in others]
-    graph, suspects = run_both(lambda: _build_graph_if_cyclic(lists, orders, bad_key_edges), lambda: find_suspects(lists, orders), len(lists.call))
+    graph, suspects = run_both(
+        lambda: _build_graph_if_cyclic(lists, orders, bad_key_edges), lambda: find_suspects(lists, orders), len(lists.call)
+    )
     if graph is None:
         components, found, edges = None, list[Cycle](), None
     else:
@@ -116,7 +134,9 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
             )
             if unsettled is not None:
                 decided, undecided = DECIDED_MODELS - unsettled.models, unsettled.reason if expected in unsettled.models else ""
-        wanted = {(source, target) for cycle in select_cycles(found) for source, _, target in cycle.steps} | (refuted.edges if refuted else set())
+        wanted = {(source, target) for cycle in select_cycles(found) for source, _, target in cycle.steps} | (
+            refuted.edges if refuted else set()
+        )
         evidence = _decode_evidence(lists, orders, edges, others, wanted)
         versions = _build_versions_to_explain(lists, orders, evidence, wanted, refuted.keys if refuted else {}, txns)
         anomalies += [explain_cycle(cycle, versions, evidence) for cycle in select_cycles(found)]
@@ -136,7 +156,10 @@ def _format_repeated(lists: ListArrays, first: int, second: int) -> str:
     """Return the message about an element that was appended twice."""
     key, element = lists.names.key(lists.key[first]), lists.names.element(lists.value[first])
     ops = [int(lists.call[((lists.first <= m) & (m < lists.first + lists.size)).nonzero()[0][0]]) for m in (first, second)]
-    return f"{format_value(element)} is appended to {format_value(key)} twice (#{ops[0]}, #{ops[1]}): a read of it does not show which one it saw"
+    return (
+        f"{format_value(element)} is appended to {format_value(key)} twice (#{ops[0]}, #{ops[1]}): a read of it does not show "
+        "which one it saw"
+    )
 
 
 def _build_versions(lists: ListArrays, orders: VersionOrders, keys: Ints, txns: ArrayTxns) -> Versions | None:
@@ -148,7 +171,9 @@ def _build_versions(lists: ListArrays, orders: VersionOrders, keys: Ints, txns: 
     numbers = np.unique(orders.owner[wanted[lists.key[: len(orders.owner)]] & (orders.owner >= 0)])
     if len(numbers) > MAX_PLAIN_SHARE * len(lists.call) and len(numbers) > 2000:
         return None
-    return Versions([txns[number] for number in numbers.tolist()], _decode_keys(lists.names, keys), cast(MutableSequence[bool], orders.committed))
+    return Versions(
+        [txns[number] for number in numbers.tolist()], _decode_keys(lists.names, keys), cast(MutableSequence[bool], orders.committed)
+    )
 
 
 def _decode_keys(names: Decoder, keys: Ints) -> frozenset[Hashable]:
@@ -158,7 +183,9 @@ def _decode_keys(names: Decoder, keys: Ints) -> frozenset[Hashable]:
 def _find_cycles(lists: ListArrays, components: Components, edges: CycleEdges) -> list[Cycle]:
     """Return the cycles to report, component by component."""
     following, txns, rank = _group_edges(edges), ArrayTxns(lists, bare=True), components.rank.tolist()
-    return [cycle for group in _list_components(components) for cycle in find_component_cycles(ComponentGraph(txns, group, following, rank))]
+    return [
+        cycle for group in _list_components(components) for cycle in find_component_cycles(ComponentGraph(txns, group, following, rank))
+    ]
 
 
 def _group_edges(edges: CycleEdges) -> dict[int, list[tuple[int, int]]]:
@@ -209,16 +236,25 @@ def _find_phenomena(
         if versions is None:
             return None
         names = {lists.names.key(number): int(lists.rank[number]) for number in bad_keys.tolist()}
-        by_key = [(names[key.name], one) for key in versions.keys.values() if key.name in names for one in find_key_phenomena(versions, key)]
+        by_key = [
+            (names[key.name], one) for key in versions.keys.values() if key.name in names for one in find_key_phenomena(versions, key)
+        ]
         fractured_findings = list(find_fractured_reads(versions, frozenset(mixed)))
     counts = Counter(finding.type for finding in [*findings, *(one for _, one in by_key), *fractured_findings])
     counts.update({"G1b": len(suspects.half), "lost-update": len(lost), "fractured-read": len(fractured_pairs)})
     by_key += _report_intermediate_reads(lists, orders, suspects, txns) + _report_lost_updates(lists, orders, lost, txns)
     by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the plain rules
-    return +counts, [*findings, *(one for _, one in by_key), *fractured_findings, *_report_fractured_reads(lists, orders, fractured_pairs, txns)]
+    return +counts, [
+        *findings,
+        *(one for _, one in by_key),
+        *fractured_findings,
+        *_report_fractured_reads(lists, orders, fractured_pairs, txns),
+    ]
 
 
-def _build_partial_versions(lists: ListArrays, orders: VersionOrders, numbers: Iterable[int], keys: Iterable[int], txns: ArrayTxns) -> Versions:
+def _build_partial_versions(
+    lists: ListArrays, orders: VersionOrders, numbers: Iterable[int], keys: Iterable[int], txns: ArrayTxns
+) -> Versions:
     """Return the versions of these good keys, from these transactions only. Keys keep their order of first use in the whole history."""
     ordered = sorted(set(keys), key=lambda key: int(lists.rank[key]))
     names = [lists.names.key(key) for key in ordered]
@@ -240,7 +276,9 @@ def _report_intermediate_reads(lists: ListArrays, orders: VersionOrders, suspect
     return found
 
 
-def _report_lost_updates(lists: ListArrays, orders: VersionOrders, lost: Sequence[tuple[int, Ints]], txns: ArrayTxns) -> list[tuple[int, Finding]]:
+def _report_lost_updates(
+    lists: ListArrays, orders: VersionOrders, lost: Sequence[tuple[int, Ints]], txns: ArrayTxns
+) -> list[tuple[int, Finding]]:
     """Return (key rank, finding) for the lost updates of good keys that will be reported."""
     calls, groups = lists.call, [(key, writers.tolist()) for key, writers in lost]
     rows = sorted((len(writers), calls[writers].tolist(), int(lists.rank[key]), key, writers) for key, writers in groups)[:MAX_SHOWN]
@@ -252,7 +290,9 @@ def _report_lost_updates(lists: ListArrays, orders: VersionOrders, lost: Sequenc
     return found
 
 
-def _report_fractured_reads(lists: ListArrays, orders: VersionOrders, fractured_pairs: Sequence[tuple[int, int]], txns: ArrayTxns) -> list[Finding]:
+def _report_fractured_reads(
+    lists: ListArrays, orders: VersionOrders, fractured_pairs: Sequence[tuple[int, int]], txns: ArrayTxns
+) -> list[Finding]:
     """Return the fractured reads that will be reported, for readers whose keys are all good."""
     found: list[Finding] = []
     for *_, writer, reader in sorted((int(lists.call[w]), int(lists.call[r]), w, r) for w, r in fractured_pairs)[:MAX_SHOWN]:
@@ -262,7 +302,9 @@ def _report_fractured_reads(lists: ListArrays, orders: VersionOrders, fractured_
     return found
 
 
-def _find_fractured_reads(lists: ListArrays, orders: VersionOrders, components: Components | None) -> tuple[list[tuple[int, int]], list[int]]:
+def _find_fractured_reads(
+    lists: ListArrays, orders: VersionOrders, components: Components | None
+) -> tuple[list[tuple[int, int]], list[int]]:
     """Return (writer, reader) of each fractured read on good keys, and the multi-key readers that the plain rules must check."""
     import numpy as np
 
@@ -283,7 +325,9 @@ def _find_fractured_reads(lists: ListArrays, orders: VersionOrders, components: 
         capacity *= 8
 
 
-def _find_lost_updates(lists: ListArrays, orders: VersionOrders, suspects: Suspects, components: Components | None) -> list[tuple[int, Ints]]:
+def _find_lost_updates(
+    lists: ListArrays, orders: VersionOrders, suspects: Suspects, components: Components | None
+) -> list[tuple[int, Ints]]:
     """Return (key, transactions) for each version of a good key that several transactions read and then appended to.
 
     Such transactions form a cycle, unless one of them read its own append before making it.
@@ -296,7 +340,9 @@ def _find_lost_updates(lists: ListArrays, orders: VersionOrders, suspects: Suspe
         return []
     marked = np.ones(len(lists.call), np.bool_) if components is None or len(suspects.odd) else components.cyclic
     found = np.empty((len(lists.f), 3), np.int64)
-    recorded = collect_read_then_append(lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found)
+    recorded = collect_read_then_append(
+        lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found
+    )
     rows = found[:recorded][np.lexsort((found[:recorded, 2], found[:recorded, 1], found[:recorded, 0]))]
     ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
     return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, ends) if len(part) > 1]
@@ -317,7 +363,9 @@ def _decode_evidence(lists: ListArrays, orders: VersionOrders, edges: CycleEdges
     return evidence
 
 
-def _build_versions_to_explain(lists: ListArrays, orders: VersionOrders, evidence: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: ArrayTxns) -> Versions:
+def _build_versions_to_explain(
+    lists: ListArrays, orders: VersionOrders, evidence: Edges, steps: Set[Step], tied: Mapping[Step, Hashable], txns: ArrayTxns
+) -> Versions:
     """Return the versions needed to explain these steps: their transactions, and the longest reader of each of their keys."""
     numbers = {number for step in (*steps, *tied) for number in step}
     names = {why.key for why in evidence.values()} | set(tied.values())

@@ -10,11 +10,11 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator, Mapping
 
 from splitbrain.checkers.transactions.txns import to_hashable
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.history.history import Call, History
 
 
 def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:

@@ -6,8 +6,8 @@ A key is marked `bad` if its reads contradict each other, or contain an element 
 not commit. The plain Python rules check those keys. Invariant for all other keys: every committed read is a prefix of the longest one, so
 its length alone says what it saw.
 
-`Lists` in arrays.py and `Orders` in fast.py describe the arrays. t is a transaction, m a micro-op, a an append and k a key. `table` is a
-hash table with linear probing from (key, element) to the append's micro-op; -1 marks a free slot.
+`ListArrays` in arrays.py and `Orders` in fast.py describe the arrays. t is a transaction, m a micro-op, a an append and k a key. `table` is
+a hash table with linear probing from (key, element) to the append's micro-op; -1 marks a free slot.
 """
 
 from __future__ import annotations
@@ -220,7 +220,9 @@ def _is_internally_consistent(begin, m, f, key, value, start, length, elements):
 
 
 @njit(cache=True, nogil=True)
-def mark_suspects(outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half):  # type: ignore[no-untyped-def]
+def mark_suspects(  # type: ignore[no-untyped-def]
+    outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half
+):
     """Mark in `odd` the transactions that the plain rules must check for internal, future-read and duplicate-elements.
 
     Store (writer, reader, key) of each intermediate read of a good key in `half`, and return their number.

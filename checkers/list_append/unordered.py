@@ -4,8 +4,8 @@ Transactions with unread appends to the same key form a "tie". Their order is un
 Most models allow any order that fits the other edges. The models that allow cycles with adjacent rw edges can be violated by both orders.
 Only ties within a component matter: between components, the order of the components closes no cycle.
 
-A model holds only if there is an order of starts and commits (events.py) in which no two tied transactions overlap. It is violated only if
-both orders of some pair close a cycle that it forbids. Otherwise it stays undecided, as does consistent view, which it implies.
+A model holds only if there is an order of starts and commits (event_order.py) in which no two tied transactions overlap. It is violated
+only if both orders of some pair close a cycle that it forbids. Otherwise it stays undecided, as does consistent view, which it implies.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from splitbrain.checkers.list_append.event_order import ASSUMED, EventGraph, Fol
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import implied, ruled_out
 from splitbrain.checkers.transactions.edges import KINDS
-from splitbrain.checkers.transactions.verifier import classify_cycle
 from splitbrain.checkers.transactions.txns import Txn
+from splitbrain.checkers.transactions.verifier import classify_cycle
 
 # Strongest first; the value is the order that counts in addition to dependencies.
 SNAPSHOT_ORDERS = {"strong-snapshot-isolation": "realtime", "strong-session-snapshot-isolation": "process", "snapshot-isolation": ""}

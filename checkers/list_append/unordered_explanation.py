@@ -10,12 +10,12 @@ from typing import Any
 
 from splitbrain.checkers.list_append.dependencies import Edges
 from splitbrain.checkers.list_append.event_order import ASSUMED, RefutationLine
-from splitbrain.checkers.list_append.explanation import format_txns, build_witness_edge, mop_to_json
+from splitbrain.checkers.list_append.explanation import build_witness_edge, format_txns, mop_to_json
 from splitbrain.checkers.list_append.unordered import Refutation
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.transactions.formatting import build_anomaly
-from splitbrain.checkers.transactions.txns import APPEND, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import APPEND, format_value, to_json_value
 from splitbrain.harness.core.verdict import Anomaly
 
 
@@ -30,14 +30,20 @@ def explain_refutation(refuted: Refutation, versions: Versions, edges: Edges) ->
     txns = {number: versions.numbered[number] for number in numbers}
     witness_lines = []
     for line in refuted.lines:
-        steps = [_build_assumed_edge(refuted, versions, names, at) if at[1] == ASSUMED else build_witness_edge(at, names, versions, edges) for at in line.steps]
+        steps = [
+            _build_assumed_edge(refuted, versions, names, at) if at[1] == ASSUMED else build_witness_edge(at, names, versions, edges)
+            for at in line.steps
+        ]
         key = to_json_value(refuted.keys[line.first, line.second])
         witness_lines.append({"first": names[line.first], "second": names[line.second], "key": key, "edges": steps})
     sentences = [_format_lemma(line, one, refuted, versions) for line, one in zip(refuted.lines[:-2], witness_lines, strict=False)]
     sentences += [_format_case(one) for one in witness_lines[-2:]]
     last = refuted.lines[-1]
     both_appended = f"Both {names[last.first]} and {names[last.second]} appended to {format_value(refuted.keys[last.first, last.second])}"
-    message = f"{format_txns(txns, names)}. {both_appended}, and no read shows which came first. {'. '.join(sentences)}. Both cases are contradictions."
+    message = (
+        f"{format_txns(txns, names)}. {both_appended}, and no read shows which came first. {'. '.join(sentences)}. Both cases are "
+        "contradictions."
+    )
     found = build_anomaly(
         refuted.type, message, {names[number]: txn for number, txn in txns.items()}, mop_to_json, {"edges": [], "lines": witness_lines}
     )
@@ -48,13 +54,17 @@ def explain_refutation(refuted: Refutation, versions: Versions, edges: Edges) ->
 
 def _format_case(witness_line: dict[str, Any]) -> str:
     return (
-        f"If {witness_line['first']} came first: {_format_edges(witness_line)}; so {witness_line['second']} comes before {witness_line['first']}"
+        f"If {witness_line['first']} came first: {_format_edges(witness_line)}; so {witness_line['second']} comes before "
+        f"{witness_line['first']}"
     )
 
 
 def _format_lemma(line: RefutationLine, witness_line: dict[str, Any], refuted: Refutation, versions: Versions) -> str:
     first, second, key = witness_line["first"], witness_line["second"], refuted.keys[line.first, line.second]
-    order = f"{second}'s {_format_appended(line.second, key, versions)} came before {first}'s {_format_appended(line.first, key, versions)} in {format_value(key)}"
+    order = (
+        f"{second}'s {_format_appended(line.second, key, versions)} came before {first}'s {_format_appended(line.first, key, versions)} "
+        f"in {format_value(key)}"
+    )
     return f"{order}, for otherwise: {_format_edges(witness_line)}; so {second} would come before {first}"
 
 
@@ -69,7 +79,8 @@ def _build_assumed_edge(refuted: Refutation, versions: Versions, names: dict[int
     source, _, target = step
     key = refuted.keys[source, target]
     why = (
-        f"{names[target]}'s {_format_appended(target, key, versions)} came after {names[source]}'s {_format_appended(source, key, versions)} in {format_value(key)}"
+        f"{names[target]}'s {_format_appended(target, key, versions)} came after {names[source]}'s "
+        f"{_format_appended(source, key, versions)} in {format_value(key)}"
     )
     return {"from": names[source], "to": names[target], "kind": "ww", "key": to_json_value(key), "value": None, "assumed": True, "why": why}
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.verifier import classify_cycle, contains_value, is_simple_cycle, is_same_value
-from splitbrain.checkers.transactions.txns import to_hashable, select_mops_op
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.transactions.txns import select_mops_op, to_hashable
+from splitbrain.checkers.transactions.verifier import classify_cycle, contains_value, is_same_value, is_simple_cycle
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 
 class _Txn(NamedTuple):
@@ -93,7 +93,10 @@ def _find_committed(txns: list[_Txn]) -> list[_Txn]:
         confirmed = [
             txn
             for txn in unknown
-            if any(mop[0] == "append" and any(is_same_value(mop[1], key) and contains_value(elements, mop[2]) for key, elements in read) for mop in txn.mops)
+            if any(
+                mop[0] == "append" and any(is_same_value(mop[1], key) and contains_value(elements, mop[2]) for key, elements in read)
+                for mop in txn.mops
+            )
         ]
         if not confirmed:
             break
@@ -110,7 +113,9 @@ def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, 
         return first.outcome == "ok" and first.ret is not None and first.ret < second.call
     key, element = edge["key"], edge["value"]
     if edge["kind"] == "wr":
-        return contains_value(_appends(first, key), element) and any(read and is_same_value(read[-1], element) for read in _reads(second, key))
+        return contains_value(_appends(first, key), element) and any(
+            read and is_same_value(read[-1], element) for read in _reads(second, key)
+        )
     if not contains_value(_appends(second, key), element):
         return False
     committed = _find_committed(txns)
@@ -164,12 +169,23 @@ def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Tx
         return _verify_dirty_update(quoted_txns, key, lists[0][0], element)
     if anomaly.type == "incompatible-order":
         shorter, longer = lists
-        return contains_value(_reads(first, key), shorter) and contains_value(reads, longer) and not is_same_value(longer[: len(shorter)], shorter)
+        return (
+            contains_value(_reads(first, key), shorter)
+            and contains_value(reads, longer)
+            and not is_same_value(longer[: len(shorter)], shorter)
+        )
     if anomaly.type == "fractured-read":
         (shown, by), short = lists
-        misses_append = contains_value(_appends(first, key), element) and contains_value(_reads(last, key), short) and not contains_value(short, element)
+        misses_append = (
+            contains_value(_appends(first, key), element)
+            and contains_value(_reads(last, key), short)
+            and not contains_value(short, element)
+        )
         return (
-            misses_append and first is not last and contains_value(_appends(first, shown), by) and any(contains_value(read, by) for read in _reads(last, shown))
+            misses_append
+            and first is not last
+            and contains_value(_appends(first, shown), by)
+            and any(contains_value(read, by) for read in _reads(last, shown))
         )
     assert anomaly.type == "lost-update", anomaly.type
     return len(quoted_txns) > 1 and all(_appends(txn, key) and _first_access(txn, key) == ["r", lists[0]] for txn in quoted_txns)
@@ -201,7 +217,9 @@ def _verify_dirty_update(quoted_txns: list[_Txn], key: Any, dirty: Any, element:
     failed = next((txn for txn in quoted_txns if contains_value(_appends(txn, key), dirty)), None)
     builder = next((txn for txn in quoted_txns if contains_value(_appends(txn, key), element)), None)
     shown = [read for txn in quoted_txns for read in _reads(txn, key) if contains_value(read, dirty) and contains_value(read, element)]
-    follows = any([is_same_value(e, dirty) for e in read].index(True) < [is_same_value(e, element) for e in read].index(True) for read in shown)
+    follows = any(
+        [is_same_value(e, dirty) for e in read].index(True) < [is_same_value(e, element) for e in read].index(True) for read in shown
+    )
     return failed is not None and builder is not None and failed.outcome == "fail" and builder.outcome == "ok" and follows
 
 

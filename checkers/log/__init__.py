@@ -34,4 +34,4 @@ MODELS = {
     )
 }
 
-__getattr__ = lazy_getattr(__name__, Log="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, Log="checker", verify_witness="verifier")

@@ -1,7 +1,7 @@
 """The entry point of the log checker; the package docstring describes what it decides.
 
-It combines the anomalies without cycles (rules.py), the values that were never polled and the consumer metrics (reach.py), and the cycles
-(cycles.py).
+It combines the anomalies without cycles (rules.py), the values that were never polled and the consumer metrics (progress.py), and the
+cycles (cycles.py).
 """
 
 from __future__ import annotations
@@ -11,8 +11,9 @@ from functools import partial
 from typing import ClassVar
 
 from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknown_without_real_time
-from splitbrain.checkers.log.cycles import infer_dependencies, find_log_cycles
-from splitbrain.checkers.log.logs import Logs, KeyValue
+from splitbrain.checkers.log.cycles import find_log_cycles, infer_dependencies
+from splitbrain.checkers.log.explanation import explain_cycle, explain_finding
+from splitbrain.checkers.log.logs import KeyValue, Logs
 from splitbrain.checkers.log.ops import read_log_ops
 from splitbrain.checkers.log.progress import collect_findings, consumer_metrics
 from splitbrain.checkers.log.rules import (  # fmt: skip
@@ -32,14 +33,13 @@ from splitbrain.checkers.log.rules import (  # fmt: skip
     UNSEEN,
     Finding,
 )
-from splitbrain.checkers.log.explanation import explain_finding, explain_cycle
 from splitbrain.checkers.transactions.cycles import CYCLE_TYPES
 from splitbrain.checkers.transactions.edges import WW
 from splitbrain.checkers.transactions.txns import format_value
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 SEVERITY = (
     INCONSISTENT, GARBAGE, LOST, DUPLICATE, G1A, PRECOMMITTED, POLL_SKIP, POLL_BACK, INT_POLL_SKIP, INT_POLL_BACK, SEND_BACK, INT_SEND_BACK,
@@ -61,7 +61,8 @@ class Log:
         self.final = final
 
     def check(self, history: History, context: CheckContext) -> Verdict:
-        """Return the verdict, with the facts "ops", "keys", "values" (those placed in a log), "acknowledged" and the metrics of reach.py.
+        """Return the verdict, with the facts "ops", "keys", "values" (those placed in a log), "acknowledged" and the metrics of
+        progress.py.
 
         Counts are of findings, including allowed ones, or of components for cycle types.
         """
@@ -106,5 +107,8 @@ def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], found: Sequen
         seen = {(one.key, one.values[0]) for one in found if one.type == UNSEEN}
         key, value = next(name for name in unseen_values if name not in seen)
         call = next(sender.call for sender in logs.senders[key, value] if sender.ok)
-        return f"{undecided_count} acknowledged values were never polled (first {format_value(value)} of {format_value(key)}, #{call}), and no poll went past them"
+        return (
+            f"{undecided_count} acknowledged values were never polled (first {format_value(value)} of {format_value(key)}, #{call}), and "
+            "no poll went past them"
+        )
     return ""

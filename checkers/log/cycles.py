@@ -12,10 +12,10 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from splitbrain.checkers.log.logs import Logs
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.components import cyclic_components, strong_components, with_real_time
 from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
 from splitbrain.checkers.transactions.edges import WR, WW, group_by_source
-from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import Txn
 
 

@@ -1,4 +1,4 @@
-"""Explain log findings by their op numbers, values and processes, each with a witness that witness.py can verify.
+"""Explain log findings by their op numbers, values and processes, each with a witness that verifier.py can verify.
 
 The messages depend on the order of a finding's ops and values, as rules.py gives them.
 """
@@ -30,7 +30,7 @@ from splitbrain.checkers.log.rules import (  # fmt: skip
 )
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, REALTIME, WR, WW
-from splitbrain.checkers.transactions.txns import to_json_value, format_value
+from splitbrain.checkers.transactions.txns import format_value, to_json_value
 from splitbrain.harness.core.verdict import Anomaly
 
 
@@ -61,7 +61,10 @@ def _explain_garbage(one: Finding, logs: Logs) -> str:
 
 
 def _explain_precommitted(one: Finding, logs: Logs) -> str:
-    return f"{_format_op(one.ops[0])} polled {format_value(one.values[0])}, which it sent itself: that must not be visible before it has committed"
+    return (
+        f"{_format_op(one.ops[0])} polled {format_value(one.values[0])}, which it sent itself: that must not be visible before it "
+        "has committed"
+    )
 
 
 def _explain_lost(one: Finding, logs: Logs) -> str:
@@ -69,7 +72,10 @@ def _explain_lost(one: Finding, logs: Logs) -> str:
     value, later = map(format_value, one.values)
     commit_evidence = f"acknowledged at #{writer.ret}" if writer.ok else "committed, since another of its values was polled"
     where = "at the same position" if one.values[0] != one.values[1] and _value_distance(one, logs) == 0 else "after it"
-    return f"{value} was sent (#{writer.call}, {commit_evidence}) and no ok op polled it, though #{reader.call} polled {later}, which is {where}"
+    return (
+        f"{value} was sent (#{writer.call}, {commit_evidence}) and no ok op polled it, though #{reader.call} polled {later}, "
+        f"which is {where}"
+    )
 
 
 def _value_distance(one: Finding, logs: Logs) -> int:

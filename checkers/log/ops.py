@@ -15,10 +15,10 @@ from collections.abc import Hashable, Iterable
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.transactions.txns import NEVER, to_hashable
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO, OK
+from splitbrain.harness.history.history import Call, History
 
 DATA_OPS = frozenset({"send", "poll", "txn"})
 ASSIGNMENT_OPS = frozenset({"assign", "subscribe"})

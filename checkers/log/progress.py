@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterator
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.log.logs import Logs, KeyValue
+from splitbrain.checkers.log.logs import KeyValue, Logs
 from splitbrain.checkers.log.ops import LogOp
 from splitbrain.checkers.log.rules import LOST, UNSEEN, Consumer, Finding, find_violations
 

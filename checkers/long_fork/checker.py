@@ -10,12 +10,12 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.checkers.findings import Findings, find_models_ruled_out
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
-from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, to_json_value, read_register_txns, format_value
+from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Txn, format_value, read_register_txns, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 FORK, ABORTED, GARBAGE = "long-fork", "G1a", "garbage-read"
 
@@ -139,7 +139,8 @@ def _unknown_reason(reads: Sequence[Read], ambiguous_groups: Sequence[Any], rewr
 def _explain_fork(less: Read, more: Read) -> Anomaly:
     only, other = _smallest_key(less.seen - more.seen), _smallest_key(more.seen - less.seen)
     message = (
-        f"read #{less.txn.call} sees {format_value(only)} written and {format_value(other)} not; read #{more.txn.call} sees {format_value(other)} written and "
+        f"read #{less.txn.call} sees {format_value(only)} written and {format_value(other)} not; read #{more.txn.call} sees "
+        f"{format_value(other)} written and "
         f"{format_value(only)} not: no single order of the two writes explains both"
     )
     witness = {"reads": [less.txn.call, more.txn.call], "keys": [to_json_value(only), to_json_value(other)]}

@@ -8,9 +8,9 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import Call, History
 
 PROTOCOL, LIMIT = "protocol", "limit"
 QUANTILES = {"median": 0.5, "p95": 0.95, "p99": 0.99, "max": 1.0}
@@ -58,7 +58,9 @@ class Messages:
                 missing.append(f"{METRIC_DESCRIPTIONS.get(name, name)} has a limit, but was not observed")
             elif value < limit if name == "availability" else value > limit:
                 side = "at least" if name == "availability" else "at most"
-                anomalies.append(Anomaly(LIMIT, f"{METRIC_DESCRIPTIONS.get(name, name)}: {value:g}, and {side} {limit:g} was asked", kind=name))
+                anomalies.append(
+                    Anomaly(LIMIT, f"{METRIC_DESCRIPTIONS.get(name, name)}: {value:g}, and {side} {limit:g} was asked", kind=name)
+                )
         counts = Counter(anomaly.type for anomaly in anomalies)
         if anomalies:
             return Verdict(False, anomalies=anomalies, counts=dict(counts), facts=facts)

@@ -51,4 +51,6 @@ MODELS = {
     "linearizable-set": Model("linearizable", [CheckerSpec("set-object")]),
 }
 
-__getattr__ = lazy_getattr(__name__, PriorityQueue="checker", Queue="checker", SetObject="checker", Stack="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(
+    __name__, PriorityQueue="checker", Queue="checker", SetObject="checker", Stack="checker", verify_witness="verifier"
+)

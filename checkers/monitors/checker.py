@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
 from splitbrain.checkers.monitors import priority_queue, queue, set_object, stack
-from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OPERATION_KINDS, OBJECT_NOUNS, Act, acts_by_key
 from splitbrain.checkers.monitors.crashed import Rule, Undecided, decide_with_crashes, find_relaxed_conflict
 from splitbrain.checkers.monitors.deadlines import Front
 from splitbrain.checkers.monitors.explanation import explain_conflict
+from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, OBJECT_NOUNS, OPERATION_KINDS, Act, acts_by_key
 from splitbrain.checkers.monitors.table import Conflict, Table, has_unique_adds
 from splitbrain.checkers.monitors.window import shrink_conflict, shrink_element_conflict
 from splitbrain.checkers.objects.conventions import suggest_opposite_order
 from splitbrain.checkers.options import validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:
     from splitbrain.checkers.monitors.fast import Prefiltered

@@ -3,7 +3,7 @@
 A value *covers* the gaps of its critical interval, [inside, leaving), in which it was certainly in the object (see table.py). An "empty"
 answer needs a gap that no value covers. If there is none, a few covering values are the witness.
 
-`next_free` is a plain loop over integers, so that it runs both as Python on lists and compiled on arrays.
+`fill_next_free` is a plain loop over integers, so that it runs both as Python on lists and compiled on arrays.
 """
 
 from __future__ import annotations

@@ -17,8 +17,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Protocol
 
 from splitbrain.checkers.linearizable.operations import INFINITY
-from splitbrain.checkers.monitors.operations import ADD, EMPTY, PEEK, REMOVE, Act
 from splitbrain.checkers.monitors.deadlines import Front, assign_by_deadline, find_binding_fronts
+from splitbrain.checkers.monitors.operations import ADD, EMPTY, PEEK, REMOVE, Act
 from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict, build_table
 
 MAX_ASSIGNMENTS = 3000  # all assignments of values to crashed removes are tried only up to this many

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.checkers.linearizable.operations import show
-from splitbrain.checkers.monitors.operations import ADD, EMPTY, CRASHED_REMOVE, OBJECT_NOUNS, PEEK, REMOVE, Act
+from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, EMPTY, OBJECT_NOUNS, PEEK, REMOVE, Act
 from splitbrain.checkers.monitors.table import Conflict
 
 MAX_VALUES_IN_MESSAGE = 10  # maximum number of values in a sentence; the witness has them all
@@ -26,7 +26,10 @@ def explain_conflict(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act
         return _explain_deadlines(found, crashed)
     if found.rule == "empty":
         empty_answer = next(act for act in acts if act.kind == EMPTY)
-        return f"{empty_answer.text()}, though at each moment of it the {noun} had a value: {_format_spans(acts)}{_format_crashed_removes(crashed)}."
+        return (
+            f"{empty_answer.text()}, though at each moment of it the {noun} had a value: "
+            f"{_format_spans(acts)}{_format_crashed_removes(crashed)}."
+        )
     if object_ == "stack":
         return _explain_stack(acts, crashed)
     if object_ == "priority-queue":
@@ -34,7 +37,10 @@ def explain_conflict(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act
         out = next(act for act in acts if act.value == value and act.kind == (PEEK if found.rule == "look" else REMOVE))
         above = [act for act in acts if act.value != value]
         prior = "smaller" if smallest else "larger"
-        return f"{out.text()}, though at each moment of it a {prior} value was inside: {_format_spans(above)}{_format_crashed_removes(crashed)}."
+        return (
+            f"{out.text()}, though at each moment of it a {prior} value was inside: "
+            f"{_format_spans(above)}{_format_crashed_removes(crashed)}."
+        )
     return _explain_queue(found, acts, crashed)
 
 
@@ -51,7 +57,8 @@ def _explain_deadlines(found: Conflict, crashed: Sequence[Act]) -> str:
     known = f"only {len(calls)} remove{'' if len(calls) == 1 else 's'} of unknown outcome"
     return (
         f"these {len(found.due)} values have no known remove, yet all were gone by #{found.until}: {'; '.join(descriptions)}{more}. "
-        f"But {known} had been called by then ({', '.join(f'#{act.index}' for act in calls[:MAX_VALUES_IN_MESSAGE])}{', …' if len(calls) > MAX_VALUES_IN_MESSAGE else ''})."
+        f"But {known} had been called by then "
+        f"({', '.join(f'#{act.index}' for act in calls[:MAX_VALUES_IN_MESSAGE])}{', …' if len(calls) > MAX_VALUES_IN_MESSAGE else ''})."
     )
 
 
@@ -96,7 +103,8 @@ def _explain_queue(found: Conflict, acts: Sequence[Act], crashed: Sequence[Act])
     x, y = found.names
     if found.rule == "front":
         return (
-            f"both {show(x)} and {show(y)} were certainly at the front of the queue at the same moment: {_format_ops(acts)}{_format_crashed_removes(crashed)}."
+            f"both {show(x)} and {show(y)} were certainly at the front of the queue at the same moment: "
+            f"{_format_ops(acts)}{_format_crashed_removes(crashed)}."
         )
     adds = {act.value: act for act in acts if act.kind == ADD}
     out = min((act for act in acts if act.value == y and act.kind in (REMOVE, PEEK)), key=lambda act: act.ret)
@@ -128,7 +136,11 @@ def _format_spans(acts: Sequence[Act]) -> str:
 def _format_ops(acts: Sequence[Act]) -> str:
     descriptions = [act.text() for act in acts if act.kind != CRASHED_REMOVE]
     if len(descriptions) > 2 * MAX_VALUES_IN_MESSAGE:
-        descriptions = [*descriptions[:MAX_VALUES_IN_MESSAGE], f"… {len(descriptions) - 2 * MAX_VALUES_IN_MESSAGE} more", *descriptions[-MAX_VALUES_IN_MESSAGE:]]
+        descriptions = [
+            *descriptions[:MAX_VALUES_IN_MESSAGE],
+            f"… {len(descriptions) - 2 * MAX_VALUES_IN_MESSAGE} more",
+            *descriptions[-MAX_VALUES_IN_MESSAGE:],
+        ]
     return "; ".join(descriptions)
 
 
@@ -136,4 +148,7 @@ def _format_crashed_removes(crashed: Sequence[Act]) -> str:
     if not crashed:
         return ""
     count = "the remove of unknown outcome" if len(crashed) == 1 else f"the {len(crashed)} removes of unknown outcome"
-    return f"; whatever {count} took ({', '.join(f'#{act.index}' for act in crashed[:MAX_VALUES_IN_MESSAGE])}{', …' if len(crashed) > MAX_VALUES_IN_MESSAGE else ''})"
+    return (
+        f"; whatever {count} took "
+        f"({', '.join(f'#{act.index}' for act in crashed[:MAX_VALUES_IN_MESSAGE])}{', …' if len(crashed) > MAX_VALUES_IN_MESSAGE else ''})"
+    )

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
-from splitbrain.checkers.monitors.operations import ADD, REMOVE
 from splitbrain.checkers.monitors.cover import CoverIndex, find_blocking_set, find_smallest_cover
+from splitbrain.checkers.monitors.operations import ADD, REMOVE
 from splitbrain.harness.history.arrays.columns import Columns
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ def prefilter_container(columns: Columns, object_: str, names: Mapping[str, str]
     if keys > 1:
         local, starts = np.empty(count, np.int64), np.zeros(keys + 1, np.int64)
         kernels.sort_by_key(columns.key, starts, order, local)
-    # The outputs of `tabulate` in kernels.py, in the order of its parameters.
+    # The outputs of `fill_tables` in kernels.py, in the order of its parameters.
     by_row = [np.empty(adds, np.int64) for _ in range(7)]
     by_look = [np.empty(queries, np.int64) for _ in range(6)]
     by_key = [np.zeros(keys + 1, np.int64) for _ in range(5)]
@@ -287,7 +287,7 @@ class _KeyTable(NamedTuple):
         return _Conflict(self.value[chosen], [int(at[hole])])
 
     def _check_queue(self) -> list[int] | None:
-        from splitbrain.checkers.monitors.kernels import find_two_at_front, find_overtaking
+        from splitbrain.checkers.monitors.kernels import find_overtaking, find_two_at_front
 
         pair = find_overtaking(self.called, self.inside, self.leaving, self.first, self._make_scratch(), self._make_scratch())
         if pair[0] < 0 and len(self.look[0]):

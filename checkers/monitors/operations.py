@@ -10,11 +10,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.checkers.linearizable.operations import INFINITY, freeze, show, split_key
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import is_keyed_by_tuples, check_all_have_keys
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import check_all_have_keys, is_keyed_by_tuples
 
 if TYPE_CHECKING:
     from splitbrain.checkers.objects.operations import Operation
@@ -43,8 +43,8 @@ OBJECT_NOUNS = {"queue": "queue", "stack": "stack", "priority-queue": "priority 
 class Act(NamedTuple):
     """One operation on a container or a set.
 
-    kind    ADD, REMOVE or PEEK of `value`; EMPTY for a remove or peek that found nothing; MISSING for a crashed remove, which may have
-            removed any value; for a set also CONTAINS
+    kind    ADD, REMOVE or PEEK of `value`; EMPTY for a remove or peek that found nothing; CRASHED_REMOVE for a crashed remove, which may
+            have removed any value; for a set also CONTAINS
     result  for a set, the answer: True if the element was added, removed or present, False if it was not, None if unknown
     index   the index of the invocation
     done    the index of the completion, or -1
@@ -172,7 +172,9 @@ def _parse_set_op(call: Call, kind: str, tuples: bool) -> tuple[Any, Act | None]
                 else "if elements are true or false, answer [element, true]"
             )
             raise HistoryError(f"op {done.index}: contains of {value!r} answers {answer!r}", way_out=way_out)
-    return key, Act(kind, freeze(value), op.index, ret, op.f, op.index, done.index if done is not None else -1, _describe_process(call), result)
+    return key, Act(
+        kind, freeze(value), op.index, ret, op.f, op.index, done.index if done is not None else -1, _describe_process(call), result
+    )
 
 
 def _describe_process(call: Call) -> Any:

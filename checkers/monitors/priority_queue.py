@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import MutableSequence, Sequence
 from typing import Any
 
-from splitbrain.checkers.monitors.cover import find_smallest_cover, build_cover_index
+from splitbrain.checkers.monitors.cover import build_cover_index, find_smallest_cover
 from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
 from splitbrain.checkers.monitors.queue import check_empty_answers
 from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict

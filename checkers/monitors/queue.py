@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import MutableSequence, Sequence
 
-from splitbrain.checkers.monitors.cover import find_smallest_cover, fill_next_free, build_cover_index
+from splitbrain.checkers.monitors.cover import build_cover_index, fill_next_free, find_smallest_cover
 from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
 from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict
 

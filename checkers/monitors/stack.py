@@ -17,9 +17,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from functools import partial
 
-from splitbrain.checkers.monitors.cover import find_blocking_set, find_smallest_cover, build_cover_index
+from splitbrain.checkers.monitors.cover import build_cover_index, find_blocking_set, find_smallest_cover
 from splitbrain.checkers.monitors.deadlines import Front, list_empty_fronts
-from splitbrain.checkers.monitors.peel import peel_values, number_segments
+from splitbrain.checkers.monitors.peel import number_segments, peel_values
 from splitbrain.checkers.monitors.queue import check_empty_answers
 from splitbrain.checkers.monitors.table import Conflict, Table, build_conflict
 
@@ -54,7 +54,9 @@ def find_conflict(table: Table) -> Conflict | None:
     def cover(begin: int, end: int, row: int) -> list[int] | None:
         found = find_smallest_cover(begin, end, cover_index)
         if found is not None and row in found:  # a peek within its own value's critical interval
-            return find_smallest_cover(begin, end, build_cover_index((other for other in stuck if other != row), table.inside, table.leaving))
+            return find_smallest_cover(
+                begin, end, build_cover_index((other for other in stuck if other != row), table.inside, table.leaving)
+            )
         return found
 
     chosen = min((find_blocking_set(start, partial(iter_windows, table), cover) for start in stuck[:MAX_BLOCKING_STARTS]), key=len)

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.monitors.operations import ADD, EMPTY, CRASHED_REMOVE, PEEK, REMOVE, Act
+from splitbrain.checkers.monitors.operations import ADD, CRASHED_REMOVE, EMPTY, PEEK, REMOVE, Act
 
 
 class Conflict(NamedTuple):
@@ -30,7 +30,8 @@ class Conflict(NamedTuple):
     kind   the kind of anomaly: fresh, repeat, order, empty or lost
     rule   the rule that found it
     names  the values that the message is about
-    due    for the rule `crowded` (too few crashed removes): (a value that must have left, the operations that show it, its deadline)
+    due    for the rule `has_too_many_pairs` (too few crashed removes): (a value that must have left, the operations that show it, its
+           deadline)
     until  the position by which the violation is certain: later calls do not matter, and later returns may be ignored; -1 for all returns
     """
 

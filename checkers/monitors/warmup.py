@@ -33,5 +33,7 @@ def compile_all() -> None:
         empty = [(add, "b", "1", "1"), ("peek", "b", "null", "1"), (remove, "b", "null", "null"), (remove, "b", "null", "1")]
         sifted = prefilter_container(build_columns(*wrong, *empty), object_, OPERATION_KINDS[object_], "auto", False)
         assert sifted is not None and sifted.conflicts == 2, object_
-    sifted = prefilter_set(build_columns(("add", "a", "1", "[1,true]"), ("contains", "a", "1", "false")), OPERATION_KINDS["set-object"], "auto")
+    sifted = prefilter_set(
+        build_columns(("add", "a", "1", "[1,true]"), ("contains", "a", "1", "false")), OPERATION_KINDS["set-object"], "auto"
+    )
     assert sifted is not None and sifted.conflicts == 1

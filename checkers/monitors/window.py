@@ -2,7 +2,7 @@
 
 Nobody can check a violation among a million operations, but four are easy. Two things may be dropped from a history with an order so that
 the rest still has one: all operations on one value, since the other values go in and out in the same order without it, and any operation
-that changes nothing. witness.py verifies every window.
+that changes nothing. verifier.py verifies every window.
 """
 
 from __future__ import annotations

@@ -16,9 +16,9 @@ from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
 from splitbrain.harness.check.protocol import Model
+from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.history.seen import Seen
-from splitbrain.harness.core.op import INVOKE, OK
 
 
 def _has_returning_incs(seen: Seen) -> bool:

@@ -12,8 +12,8 @@ from splitbrain.checkers.findings import Findings, find_models_ruled_out, unknow
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.transactions.txns import to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 NONMONOTONIC_VALUE, DUPLICATE_VALUE, NONMONOTONIC_TIMESTAMP = "nonmonotonic-value", "duplicate-value", "nonmonotonic-timestamp"
 GUARANTEES = {
@@ -57,7 +57,11 @@ class Monotonic:
                 models = [GUARANTEES[earlier.act.f, later.act.f], "linearizable"] if kind == "process" else ["linearizable"]
                 findings.add(NONMONOTONIC_VALUE, weakest(models), partial(_explain, NONMONOTONIC_VALUE, key, earlier, later, kind))
             for first, second in find_duplicates(seen):
-                findings.add(DUPLICATE_VALUE, (*find_models_ruled_out("lost-update"), "sequential"), partial(_explain, DUPLICATE_VALUE, key, first, second, None))
+                findings.add(
+                    DUPLICATE_VALUE,
+                    (*find_models_ruled_out("lost-update"), "sequential"),
+                    partial(_explain, DUPLICATE_VALUE, key, first, second, None),
+                )
             for first, second in find_timestamp_inversions(seen):
                 findings.add(NONMONOTONIC_TIMESTAMP, (), partial(_explain, NONMONOTONIC_TIMESTAMP, key, first, second, None))
         if values:

@@ -54,5 +54,5 @@ __getattr__ = lazy_getattr(
     OutOfBudget="search",
     Stuck="search",
     search_model="search",
-    verify_witness="witness",
+    verify_witness="verifier",
 )

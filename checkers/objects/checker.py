@@ -13,20 +13,20 @@ import msgspec
 from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, validate_nil
 from splitbrain.checkers.linearizable.operations import show, thaw
 from splitbrain.checkers.linearizable.weaker import STRICT_MODELS, resolve_object_model
-from splitbrain.checkers.objects.partition import partition_history, get_vocabulary
 from splitbrain.checkers.objects.conventions import suggest_model_settings
+from splitbrain.checkers.objects.explanation import describe_next_ops, explain_window
 from splitbrain.checkers.objects.locks import explain_lock
 from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import Model
 from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import UNKNOWN, Operation
+from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.checkers.objects.search import DEFAULT_BUDGET, OutOfBudget, search_model
-from splitbrain.checkers.objects.explanation import describe_next_ops, explain_window
 from splitbrain.checkers.objects.window import shrink_window
 from splitbrain.checkers.options import validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
 RULED_OUT = ["linearizable", "strict-serializable"]
@@ -74,7 +74,9 @@ class Linearizable:
         """
         if history.by_sessions:
             return Verdict("unknown", reason="only the order within each session is known, so real time proves nothing")
-        objects = partition_history(apply_nil_option(history, self.nil), get_vocabulary(self.model), self.model, self.keyed, self.failed_cas)
+        objects = partition_history(
+            apply_nil_option(history, self.nil), get_vocabulary(self.model), self.model, self.keyed, self.failed_cas
+        )
         bad: list[Anomaly] = []
         over_budget: list[Any] = []
         for (key, _), operations in objects.items():
@@ -141,7 +143,9 @@ def has_observations(operations: Sequence[Operation], model: Model) -> bool:
     return any(model.tells(machine.get_view(op)) for op in operations if not op.crashed)
 
 
-def judge_object(key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = DEFAULT_BUDGET) -> Anomaly | None:
+def judge_object(
+    key: Any, operations: Sequence[Operation], model: Model, witness: dict[str, Any], budget: int = DEFAULT_BUDGET
+) -> Anomaly | None:
     """Return the anomaly of one object, or None if its operations have an order. Raises OutOfBudget.
 
     `witness` is the start of the anomaly's witness. It must have model, settings, keyed and failed_cas, as in

@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from splitbrain.checkers.acts import get_acts_of_key
-from splitbrain.checkers.conventions import suggest_register_assumptions, suggest_initial_values
+from splitbrain.checkers.conventions import suggest_initial_values, suggest_register_assumptions
 from splitbrain.checkers.objects.model import Model
 from splitbrain.harness.check.protocol import Otherwise
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 REGISTERS = frozenset({"register", "cas-register"})
 

@@ -1,7 +1,7 @@
 """Explains violations of locks: who acquired a lock when, and still held it when another process acquired it.
 
 "No possible order" does not help users, who need to see the two acquires and what became of them. The search has already found the
-violation, and witness.py verifies it. This module only supplies a better message, if the operations that it names are a contradiction by
+violation, and verifier.py verifies it. This module only supplies a better message, if the operations that it names are a contradiction by
 themselves. Otherwise the general message stays.
 
 A process certainly holds a mutex from the return of its acquire until a release that may end it is invoked. It certainly holds a lease,
@@ -105,9 +105,16 @@ def _explain_held_twice(lock: Lock, first: Operation, op: Operation, releases: l
     if first.process == op.process:
         message = f"{_describe_process(op)} acquired {lock.name} at {lock.at(first)}, and again at {lock.at(op)} without having released it"
         return Explanation(f"{message}; a {lock.model.name} is not re-entrant", [first, op, *dict.fromkeys(releases)])
-    message = f"{_describe_process(first)} acquired {lock.name} at {lock.at(first)} and still held it when {_describe_process(op)} acquired it at {lock.at(op)}"
+    message = (
+        f"{_describe_process(first)} acquired {lock.name} at {lock.at(first)} and still held it when {_describe_process(op)} acquired it "
+        f"at {lock.at(op)}"
+    )
     later = releases[0] if releases and releases[0].process == first.process else None
-    given_back = f"; {_describe_process(first)} released it at {lock.at(later)}" if later is not None else f"; {_describe_process(first)} had not released it"
+    given_back = (
+        f"; {_describe_process(first)} released it at {lock.at(later)}"
+        if later is not None
+        else f"; {_describe_process(first)} had not released it"
+    )
     return Explanation(message + given_back, [first, op, *dict.fromkeys(releases)], HELD_TWICE)
 
 
@@ -137,7 +144,9 @@ def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
     action = "was told that it held it" if op.f == "holds" else "used what it protects"
     own_acquires = _list_earlier_acquires(lock, op)
     if not own_acquires:
-        return Explanation(f"{_describe_process(op)} {action.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op])
+        return Explanation(
+            f"{_describe_process(op)} {action.replace('held it', f'held {lock.name}')} at {lock.at(op)}, and had never acquired it", [op]
+        )
     first = own_acquires[-1]
     if any(other.crashed for other in own_acquires):
         return None  # a crashed acquire may have taken effect at any later moment
@@ -154,7 +163,9 @@ def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
             text = f"{acquired} and still held it when {_describe_process(second)} acquired it at {lock.at(second)}"
             ends = [end for end in (lock.find_release(first), lock.find_release(second)) if end is not None]
             return Explanation(f"{text}: it {action} at {lock.at(op)}", [first, second, op, *ends], HELD_TWICE)
-        confirmations = (other for other in lock.operations if _confirms_lease(other) and other.process == second.process and other.ret < op.ret)
+        confirmations = (
+            other for other in lock.operations if _confirms_lease(other) and other.process == second.process and other.ret < op.ret
+        )
         confirmation = next((other for other in confirmations if other.call > max(first.ret, second.ret)), None)
         others = _list_earlier_acquires(lock, confirmation) if confirmation is not None else []
         if confirmation is not None and others[-1:] == [second] and not any(other.crashed for other in others):
@@ -182,7 +193,9 @@ def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
     if other is None:
         return None
     same = other.result == op.result
-    acquires = [own_acquires[-1] for own_acquires in (_list_earlier_acquires(lock, other), _list_earlier_acquires(lock, op)) if own_acquires]
+    acquires = [
+        own_acquires[-1] for own_acquires in (_list_earlier_acquires(lock, other), _list_earlier_acquires(lock, op)) if own_acquires
+    ]
     if same and other.process != op.process and len(acquires) == 2:
         (one, first_use), (two, later) = sorted(zip(acquires, (other, op), strict=True), key=lambda pair: pair[0].call)
         end = lock.find_release(one)
@@ -192,7 +205,9 @@ def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
         when = " and ".join(lock.at(each) for each in sorted((first_use, later), key=lambda each: each.ret))
         both = f"both raised the number that it protects to {op.result}, at {when}"
         ends = [end for end in (end, lock.find_release(two)) if end is not None]
-        return Explanation(f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], HELD_TWICE_LOST if kept else LOST_CHANGE)
+        return Explanation(
+            f"{acquired}; {both}: one change is lost", [one, two, first_use, later, *ends], HELD_TWICE_LOST if kept else LOST_CHANGE
+        )
     gave = f"what {lock.name} protects gave {_describe_process(other)} number {other.result} at {lock.at(other)}"
     again = "the same number" if same else f"later number {op.result}"
     return Explanation(f"{gave}, and {_describe_process(op)} {again} at {lock.at(op)}: a change is lost", [other, op], LOST_CHANGE)
@@ -200,7 +215,9 @@ def _explain_lost_update(lock: Lock, op: Operation) -> Explanation | None:
 
 def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:
     if op.f in ("acquire", "decr") and not lock.may_acquire(op) and _count_permits(op) <= lock.model.initial:
-        return _explain_refusal(lock, op, f"there were not enough permits, and {_count_permits(op)} {'was' if _count_permits(op) == 1 else 'were'} there")
+        return _explain_refusal(
+            lock, op, f"there were not enough permits, and {_count_permits(op)} {'was' if _count_permits(op) == 1 else 'were'} there"
+        )
     if not lock.may_acquire(op):
         return None
     outstanding = sorted(lock.list_granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
@@ -212,11 +229,15 @@ def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:
     count = sum(map(_count_permits, outstanding))
     if count <= lock.model.initial:
         return None
-    holders = [f"{_describe_process(other)} {f'{_count_permits(other)} ' if _count_permits(other) > 1 else ''}at {lock.at(other)}" for other in outstanding]
+    holders = [
+        f"{_describe_process(other)} {f'{_count_permits(other)} ' if _count_permits(other) > 1 else ''}at {lock.at(other)}"
+        for other in outstanding
+    ]
     more = f", and {len(outstanding) - MAX_ACQUIRES_IN_MESSAGE} more" if len(outstanding) > MAX_ACQUIRES_IN_MESSAGE else ""
     capacity = f"{lock.model.initial} permit{'' if lock.model.initial == 1 else 's'}"
     return Explanation(
-        f"{lock.name} has {capacity}, and {count} were out at once: acquired by {', '.join(holders[:MAX_ACQUIRES_IN_MESSAGE])}{more}", outstanding
+        f"{lock.name} has {capacity}, and {count} were out at once: acquired by {', '.join(holders[:MAX_ACQUIRES_IN_MESSAGE])}{more}",
+        outstanding,
     )
 
 
@@ -228,4 +249,8 @@ def _describe_process(op: Operation) -> str:
     return f"process {op.process}" + (f" on {op.node}" if op.node else "")
 
 
-EXPLAINERS: dict[type[Model], Callable[[Lock, Operation], Explanation | None]] = {Mutex: _explain_mutex, Lease: _explain_lease, Semaphore: _explain_semaphore}
+EXPLAINERS: dict[type[Model], Callable[[Lock, Operation], Explanation | None]] = {
+    Mutex: _explain_mutex,
+    Lease: _explain_lease,
+    Semaphore: _explain_semaphore,
+}

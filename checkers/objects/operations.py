@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import INFINITY, AFTER_WINDOW, freeze, show, split_key
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import is_keyed_by_tuples, check_all_have_keys
+from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, INFINITY, freeze, show, split_key
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import check_all_have_keys, is_keyed_by_tuples
 
 
 class Unknown:

@@ -16,14 +16,14 @@ from collections.abc import Hashable, Mapping, Sequence
 from typing import Any
 
 from splitbrain.checkers.linearizable.operations import AFTER_WINDOW, freeze
-from splitbrain.checkers.objects.partition import partition_history, get_vocabulary
-from splitbrain.checkers.objects.machine import thaw_act, make_state_key
+from splitbrain.checkers.objects.machine import make_state_key, thaw_act
 from splitbrain.checkers.objects.model import ANY_PART, Act, Model, make_act
 from splitbrain.checkers.objects.models import make_model
 from splitbrain.checkers.objects.operations import Operation
+from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 MAX_STATES = 300_000  # pairs of (remaining ops, state) that may be visited
 

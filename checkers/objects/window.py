@@ -8,7 +8,7 @@ dropped:
 - all operations on some parts of the object (`Model.part`);
 - those that had returned before some moment, provided that the search starts from every configuration that was possible then.
 
-witness.py verifies every window.
+verifier.py verifies every window.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from splitbrain.checkers.linearizable.operations import AFTER_WINDOW
 from splitbrain.checkers.objects.machine import MemoizedModel
 from splitbrain.checkers.objects.model import ANY_PART, Model
 from splitbrain.checkers.objects.operations import Operation
-from splitbrain.checkers.objects.search import Budget, OutOfBudget, Start, Stuck, search_model, find_starts
+from splitbrain.checkers.objects.search import Budget, OutOfBudget, Start, Stuck, find_starts, search_model
 
 MAX_SEARCHES = 300
 MAX_CONFIGS = 60_000  # for all searches together

@@ -9,11 +9,11 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers.acts import Act, list_acts
 from splitbrain.checkers.invariant import Invariant
-from splitbrain.checkers.transactions.txns import to_hashable, format_value
+from splitbrain.checkers.transactions.txns import format_value, to_hashable
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL
 from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.history.history import History
 
 CLOCK_DRIFT = 0.01  # a fraction of `lasts`; a virtual machine's wall clock was seen to drift 0.5 % from its monotonic clock
 OVERSOLD, DOUBLE, LATE, STALE = "oversold", "double-order", "late-order", "stale-read"
@@ -177,7 +177,10 @@ def find_missing(shop: Shop) -> Iterator[Anomaly]:
         for offer in read.asked["offers"]:
             found = read.given["orders"].get(offer)
             wrong = [((offer, ""), _check_missing_offer(shop, read, offer))] if found is None else []
-            wrong += [((offer, order), _check_missing_order(shop, read, (offer, order), act, found or {})) for order, act in by_offer.get(offer, ())]
+            wrong += [
+                ((offer, order), _check_missing_order(shop, read, (offer, order), act, found or {}))
+                for order, act in by_offer.get(offer, ())
+            ]
             for what, anomaly in wrong:
                 if anomaly is None:
                     continue
@@ -267,7 +270,9 @@ def find_phantom_changes(shop: Shop) -> Iterator[Anomaly]:
         for text, read in texts.items():
             given = [act for act in shop.changes.get((offer, order), ()) if to_hashable(act.asked["text"]) == text]
             if text != to_hashable(None) and not _is_accounted_for(given, read):
-                message = f"read #{read.call}{read.place} shows text {format_value(text)} of order {order} of {offer}, which was never written"
+                message = (
+                    f"read #{read.call}{read.place} shows text {format_value(text)} of order {order} of {offer}, which was never written"
+                )
                 yield Anomaly(PHANTOM_CHANGE, message, read.ops + [op for act in given for op in act.ops], "text from nowhere", offer)
 
 

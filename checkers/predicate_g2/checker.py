@@ -8,10 +8,10 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, find_models_ruled_out
-from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 G2 = "G2"
 
@@ -80,7 +80,8 @@ def _explain(key: Hashable, first: Act, second: Act, kind: str, times: int) -> A
     }[kind]
     more = f" ({times} in all)" if times > 2 else ""
     message = (
-        f"{format_value(key)}: insert #{first.call} (process {first.process}) and insert #{second.call} (process {second.process}) both found the "
+        f"{format_value(key)}: insert #{first.call} (process {first.process}) and insert #{second.call} (process {second.process}) "
+        "both found the "
         f"key free and both succeeded{more}: {order}"
     )
     ops = sorted(first.ops + second.ops)

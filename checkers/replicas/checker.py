@@ -8,12 +8,12 @@ from typing import Any, ClassVar, NamedTuple
 
 from splitbrain.checkers.acts import Act, list_acts, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
-from splitbrain.checkers.transactions.txns import JsonValue, to_hashable, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import JsonValue, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL
-from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 DIVERGENCE = "replica-divergence"
 ABSENT = JsonValue("absent", "absent")
@@ -119,7 +119,9 @@ def _explain(key: Hashable, values: Mapping[str, Hashable], dumps: Mapping[str, 
     by_value: dict[Hashable, list[str]] = {}
     for node, value in values.items():
         by_value.setdefault(value, []).append(node)
-    parts = [f"{_format_short(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()]
+    parts = [
+        f"{_format_short(value)} on {', '.join(f'{node} (#{dumps[node].act.call})' for node in nodes)}" for value, nodes in by_value.items()
+    ]
     ops = sorted(index for dump in dumps.values() for index in dump.act.ops)
     witness = {"key": to_json_value(key), "dumps": {node: dump.act.call for node, dump in dumps.items()}}
     return Anomaly(DIVERGENCE, f"{format_value(key)} is {'; '.join(parts)}", ops, key=to_json_value(key), witness=witness)
@@ -146,5 +148,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         if isinstance(value, list):
             seen.add(to_hashable(value[key]) if key < len(value) else ABSENT)
         else:
-            seen.add(next((to_hashable(element) for name, element in (value or {}).items() if to_hashable(name) == to_hashable(key)), ABSENT))
+            seen.add(
+                next((to_hashable(element) for name, element in (value or {}).items() if to_hashable(name) == to_hashable(key)), ABSENT)
+            )
     return len(seen) > 1

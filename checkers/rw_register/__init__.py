@@ -3,9 +3,10 @@
 It finds Elle's anomalies and fractured reads, and from them the violated models (checkers/data/models.tsv). It decides read committed, read
 atomic, causal consistency, snapshot isolation and serializability completely.
 
-Idea: a register shows one version at a time, so unlike with lists the version order must be inferred, and is only partly known (orders.py).
-Every anomaly is a contradiction in what was observed, so there are no false alarms. But finding none does not show validity: for that, an
-order of the transactions must be found and replayed (serial_order.py), or a complete search must succeed (complete.py).
+Idea: a register shows one version at a time, so unlike with lists the version order must be inferred, and is only partly known
+(version_order.py). Every anomaly is a contradiction in what was observed, so there are no false alarms. But finding none does not show
+validity: for that, an order of the transactions must be found and replayed (serial_order.py), or a complete search must succeed
+(complete.py).
 
 Example: T1 writes x = 1. T2 reads x = 1 and writes x = 2, so 1 precedes 2. After T2 has completed, T3 is invoked and reads x = 1. Then T3
 -rw-> T2, and T2 precedes T3 in real time: G-single-item-realtime.
@@ -13,7 +14,7 @@ Example: T1 writes x = 1. T2 reads x = 1 and writes x = 2, so 1 precedes 2. Afte
 The verdict is unknown if a value is written twice to a key and the complete searches do not decide the history, if no read succeeded, or if
 the model lies between those that are decided.
 
-Source: Kingsbury & Alvaro, Elle, PVLDB 2020. The differences from Elle are in orders.py (version orders that need no assumption),
+Source: Kingsbury & Alvaro, Elle, PVLDB 2020. The differences from Elle are in version_order.py (version orders that need no assumption),
 versions.py (observed writers with unknown outcome) and phenomena.py (future-read, garbage-read, dirty-update).
 """
 
@@ -35,4 +36,4 @@ MODELS = {
     )
 }
 
-__getattr__ = lazy_getattr(__name__, RwRegister="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, RwRegister="checker", verify_witness="verifier")

@@ -18,21 +18,45 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.checkers.models import implied, ruled_out
-from splitbrain.checkers.rw_register.complete import CAUSAL, MAX_TXNS_FOR_ALL_MODELS, MIN_TXNS_FOR_SLACK, UNTIMED_MODELS, SLACKS, SearchResult, find_searchable_model
-from splitbrain.checkers.rw_register.dependencies import MAX_PAIRS, NEARBY_WRITERS, Dependencies, Edge, Edges, Dependency, add_edges, merge_edges
-from splitbrain.checkers.rw_register.fast import has_order_within_slack
-from splitbrain.checkers.rw_register.fractured import Demand, FracturedRead, ObservedWrite, find_demand_cycles, build_null_fracture
-from splitbrain.checkers.rw_register.version_order import READ_BEFORE_WRITE, PROCESS_ORDER, REAL_TIME, OrderClaim
-from splitbrain.checkers.rw_register.phenomena import Finding, find_key_phenomena, find_txn_phenomena
+from splitbrain.checkers.rw_register.complete import (
+    CAUSAL,
+    MAX_TXNS_FOR_ALL_MODELS,
+    MIN_TXNS_FOR_SLACK,
+    SLACKS,
+    UNTIMED_MODELS,
+    SearchResult,
+    find_searchable_model,
+)
 from splitbrain.checkers.rw_register.cycle_search import find_cycles_in
-from splitbrain.checkers.rw_register.serial_order import OrderProblem
+from splitbrain.checkers.rw_register.dependencies import (
+    MAX_PAIRS,
+    NEARBY_WRITERS,
+    Dependencies,
+    Dependency,
+    Edge,
+    Edges,
+    add_edges,
+    merge_edges,
+)
 from splitbrain.checkers.rw_register.explanation import explain_cycle, explain_finding, explain_fractured_read
+from splitbrain.checkers.rw_register.fast import has_order_within_slack
+from splitbrain.checkers.rw_register.fractured import Demand, FracturedRead, ObservedWrite, build_null_fracture, find_demand_cycles
+from splitbrain.checkers.rw_register.phenomena import Finding, find_key_phenomena, find_txn_phenomena
+from splitbrain.checkers.rw_register.serial_order import OrderProblem
+from splitbrain.checkers.rw_register.version_order import PROCESS_ORDER, READ_BEFORE_WRITE, REAL_TIME, OrderClaim
 from splitbrain.checkers.rw_register.versions import Key, Write
-from splitbrain.checkers.transactions.verdicts import DECIDED_WITHOUT_RW, MAX_SHOWN, STRICT_SERIALIZABLE, build_verdict, select_findings, select_cycles
+from splitbrain.checkers.transactions.array_graph import Components, Graph, find_components, is_acyclic, label_components
 from splitbrain.checkers.transactions.edges import WR, WW
 from splitbrain.checkers.transactions.lazy_txns import LazyTxns
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, WRITE, Mop, Txn
-from splitbrain.checkers.transactions.array_graph import Components, Graph, find_components, is_acyclic, label_components
+from splitbrain.checkers.transactions.verdicts import (
+    DECIDED_WITHOUT_RW,
+    MAX_SHOWN,
+    STRICT_SERIALIZABLE,
+    build_verdict,
+    select_cycles,
+    select_findings,
+)
 from splitbrain.harness.core.op import FAIL, INFO, OK
 from splitbrain.harness.core.verdict import Verdict
 
@@ -102,7 +126,11 @@ class VersionIndex(NamedTuple):
 
 
 def check_register_columns(
-    columns: TxnColumns, expected: str, steps: OrderProblem | None = None, ended: tuple[int, int] = (0, 0), few: int = MAX_TXNS_FOR_ALL_MODELS
+    columns: TxnColumns,
+    expected: str,
+    steps: OrderProblem | None = None,
+    ended: tuple[int, int] = (0, 0),
+    few: int = MAX_TXNS_FOR_ALL_MODELS,
 ) -> Verdict | None:
     """Return the verdict for a history without a serial order, or None if it needs the plain rules or a complete search.
 
@@ -128,7 +156,9 @@ def check_register_columns(
         return None
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
     by_suffix = {"process": graphs.process, "realtime": graphs.realtime}
-    anomalies += [explain_cycle(cycle, txns, by_suffix.get(cycle.type.rpartition("-")[2], graphs.always)) for cycle in select_cycles(cycles)]
+    anomalies += [
+        explain_cycle(cycle, txns, by_suffix.get(cycle.type.rpartition("-")[2], graphs.always)) for cycle in select_cycles(cycles)
+    ]
     anomalies += [explain_fractured_read(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:MAX_SHOWN]]
     anomalies += searched.anomalies
     counts.update(searched.counts)
@@ -146,7 +176,12 @@ def _decide_open_model(txns: ColumnTxns, expected: str, steps: OrderProblem | No
         return None
     if expected == STRICT_SERIALIZABLE and (found := refute_locally(steps, txns, expected, ended)) is not None:
         return SearchResult(anomalies=found[0], counts=found[1])
-    if len(txns) > MIN_TXNS_FOR_SLACK and expected != CAUSAL and find_searchable_model(expected) in UNTIMED_MODELS and has_order_within_slack(steps, load_compiled_loops(), SLACKS):
+    if (
+        len(txns) > MIN_TXNS_FOR_SLACK
+        and expected != CAUSAL
+        and find_searchable_model(expected) in UNTIMED_MODELS
+        and has_order_within_slack(steps, load_compiled_loops(), SLACKS)
+    ):
         return SearchResult(set(implied(["serializable"])))
     return None
 
@@ -155,7 +190,7 @@ def _build_index(columns: TxnColumns) -> VersionIndex | None:
     """Index the writes and reads. Return None if a value was written twice or these are not registers."""
     import numpy as np
 
-    from splitbrain.checkers.rw_register.edge_kernels import UNREAD, fill_read_before_write, mark_committed, fill_readers
+    from splitbrain.checkers.rw_register.edge_kernels import UNREAD, fill_read_before_write, fill_readers, mark_committed
     from splitbrain.checkers.rw_register.kernels import index_writes
     from splitbrain.harness.history.arrays.columns import NULL
 
@@ -219,7 +254,9 @@ def _find_phenomena(columns: TxnColumns, index: VersionIndex, txns: ColumnTxns) 
         known = key.readers.setdefault(value, [])
         if value is None or (key.writes[value].final and key.writes[value].txn.outcome != FAIL):  # else all its readers were added above
             known.append(txns[int(index.of_txn[write])])
-    return findings + [finding for number in sorted(keys, key=lambda one: int(index.rank[one])) for finding in find_key_phenomena(keys[number])]
+    return findings + [
+        finding for number in sorted(keys, key=lambda one: int(index.rank[one])) for finding in find_key_phenomena(keys[number])
+    ]
 
 
 def _get_key(columns: TxnColumns, keys: dict[int, Key], number: int) -> Key:

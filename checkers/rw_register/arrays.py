@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 
 def build_problem_from_columns(columns: TxnColumns) -> OrderProblem | None:
-    """Return the same as `steps_of` in serial_order.py, but as arrays. This costs about 0.2 us per micro-op."""
+    """Return the same as `build_order_problem` in serial_order.py, but as arrays. This costs about 0.2 us per micro-op."""
     import numpy as np
 
-    from splitbrain.checkers.rw_register.kernels import OK, WRITE, fill_problem, resolve_reads, index_writes
+    from splitbrain.checkers.rw_register.kernels import OK, WRITE, fill_problem, index_writes, resolve_reads
     from splitbrain.harness.history.arrays.columns import NULL
     from splitbrain.harness.history.arrays.txn_columns import NEVER
 

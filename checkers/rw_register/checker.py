@@ -14,25 +14,35 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.models import model_named, ruled_out
 from splitbrain.checkers.rw_register.complete import run_complete_searches
+from splitbrain.checkers.rw_register.cycle_search import find_cycles
 from splitbrain.checkers.rw_register.dependencies import Dependencies, infer_dependencies
+from splitbrain.checkers.rw_register.explanation import explain_cycle, explain_cyclic_versions, explain_finding, explain_fractured_read
 from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.fractured import find_fractured_reads
 from splitbrain.checkers.rw_register.large import compile_all, compile_if_missing, find_array_anomalies, try_serial_order
-from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.phenomena import find_phenomena
-from splitbrain.checkers.rw_register.cycle_search import find_cycles
-from splitbrain.checkers.rw_register.explanation import explain_cycle, explain_cyclic_versions, explain_finding, explain_fractured_read
+from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.versions import Versions
-from splitbrain.checkers.transactions.verdicts import DECIDED_WITHOUT_RW, DECIDED_MODELS, MAX_SHOWN, STRICT_SERIALIZABLE, build_verdict, select_findings, select_cycles
 from splitbrain.checkers.transactions.initial_value import InitialValueOption, replace_initial_in_columns
-from splitbrain.checkers.transactions.txns import NEVER, Txn, read_register_txns, format_value
+from splitbrain.checkers.transactions.txns import NEVER, Txn, format_value, read_register_txns
+from splitbrain.checkers.transactions.verdicts import (
+    DECIDED_MODELS,
+    DECIDED_WITHOUT_RW,
+    MAX_SHOWN,
+    STRICT_SERIALIZABLE,
+    build_verdict,
+    select_cycles,
+    select_findings,
+)
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
-DECIDED_BY_CYCLES = DECIDED_WITHOUT_RW  # any write order that fits wr (and process or real-time) edges satisfies these, so cycles decide them
+DECIDED_BY_CYCLES = (
+    DECIDED_WITHOUT_RW  # any write order that fits wr (and process or real-time) edges satisfies these, so cycles decide them
+)
 NEED_REAL_TIME = frozenset({"strong-read-uncommitted", "strong-read-committed"})  # undecidable if only the order within sessions is known
 
 
@@ -144,7 +154,9 @@ def _check_without_versions(
     """Check a history in which a value was written twice. The searches for an order need no versions and may still decide it."""
     outcome = run_complete_searches(txns, expected, frozenset(), assumed, by_sessions=by_sessions)
     if outcome.counts or outcome.holds:
-        return build_verdict(Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason)
+        return build_verdict(
+            Counter(outcome.counts), outcome.anomalies, expected, facts, frozenset(outcome.holds), outcome.undecided or reason
+        )
     return Verdict("unknown", reason=reason, facts=facts)
 
 
@@ -155,7 +167,10 @@ def _format_repeated(versions: Versions) -> str:
         start = f"null, the state of {format_value(repeated.key)} at the start, is written to it (#{repeated.second})"
         return f"{start}: a read of it does not say which one it saw"
     ops = f"#{repeated.first}, #{repeated.second}"
-    return f"{format_value(repeated.value)} is written to {format_value(repeated.key)} twice ({ops}): a read of it does not say which one it saw"
+    return (
+        f"{format_value(repeated.value)} is written to {format_value(repeated.key)} twice ({ops}): a read of it does not say "
+        "which one it saw"
+    )
 
 
 def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
@@ -167,5 +182,7 @@ def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], a
         del counts[type_]
     by_suffix = {"process": found.process, "realtime": found.realtime}
     anomalies += [explain_cyclic_versions(claims) for claims in found.cyclic[:MAX_SHOWN]]
-    anomalies += [explain_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in select_cycles(cycles)]
+    anomalies += [
+        explain_cycle(cycle, versions.txns, by_suffix.get(cycle.type.rpartition("-")[2], found.always)) for cycle in select_cycles(cycles)
+    ]
     anomalies += [explain_fractured_read(fracture) for fracture in sorted(fractured_reads, key=lambda one: len(one.steps))[:MAX_SHOWN]]

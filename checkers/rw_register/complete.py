@@ -37,7 +37,9 @@ class SearchResult:
     undecided: str = ""
 
 
-def run_complete_searches(txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool) -> SearchResult:
+def run_complete_searches(
+    txns: Sequence[Txn], expected: str, violated: frozenset[str], assumed: Sequence[str], *, by_sessions: bool
+) -> SearchResult:
     """Decide the promised model unless it is already violated. For a small history, decide the other models too."""
     result = SearchResult()
     wanted = [expected] if expected not in violated else []
@@ -47,7 +49,11 @@ def run_complete_searches(txns: Sequence[Txn], expected: str, violated: frozense
         if model in result.holds or model in violated:
             continue
         previous_reason = result.undecided
-        violated |= _decide_causal(txns, result, assumed) if model == CAUSAL else _decide_by_order(txns, model, result, assumed, by_sessions, expected)
+        violated |= (
+            _decide_causal(txns, result, assumed)
+            if model == CAUSAL
+            else _decide_by_order(txns, model, result, assumed, by_sessions, expected)
+        )
         if model != expected:
             result.undecided = previous_reason
     return result
@@ -88,7 +94,9 @@ def _is_causal_with_info_reads(txns: Sequence[Txn]) -> bool:
     return check_levels([txn._replace(outcome=OK) if committed[txn.number] else txn for txn in txns], sessions=False).violated_level is None
 
 
-def _decide_by_order(txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str], by_sessions: bool, expected: str) -> frozenset[str]:
+def _decide_by_order(
+    txns: Sequence[Txn], model: str, result: SearchResult, assumed: Sequence[str], by_sessions: bool, expected: str
+) -> frozenset[str]:
     """Decide a model by searching for an order, apart from the user's assumptions. Update `result` and return the violated models.
 
     A model outside SEARCHABLE_MODELS is decided only if a stronger one holds.
@@ -98,7 +106,13 @@ def _decide_by_order(txns: Sequence[Txn], model: str, result: SearchResult, assu
     searched = find_searchable_model(model)
     if searched is None:
         return frozenset()
-    if len(txns) > MIN_TXNS_FOR_SLACK and searched in UNTIMED_MODELS and not by_sessions and _satisfies_assumptions(searched, assumed) and has_serial_order(txns, SLACKS):
+    if (
+        len(txns) > MIN_TXNS_FOR_SLACK
+        and searched in UNTIMED_MODELS
+        and not by_sessions
+        and _satisfies_assumptions(searched, assumed)
+        and has_serial_order(txns, SLACKS)
+    ):
         result.holds |= implied(["serializable"])
         return frozenset()
     verdict = check_serial(txns, searched, by_sessions=by_sessions)

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.checkers.rw_register.dependencies import Dependencies
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.components import cyclic_components, strong_components, with_real_time
 from splitbrain.checkers.transactions.cycles import Cycle, find_component_cycles
 from splitbrain.checkers.transactions.edges import RW, group_by_source
-from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import Txn
 from splitbrain.harness.core.op import OK
 

@@ -1,7 +1,7 @@
 """Infer the ww, wr and rw dependencies between committed register transactions, each with its evidence.
 
 Transactional consistency models are defined by cycles of these edges (Adya 1999). wr leads from the writer of a value to its readers. Each
-claim from orders.py that version v precedes v' gives:
+claim from version_order.py that version v precedes v' gives:
 
     ww  the writer of v -> the writer of v'
     rw  each reader of v -> the writer of v'
@@ -25,7 +25,15 @@ from bisect import bisect_left
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.rw_register.version_order import INITIAL, OrderClaim, CyclicVersions, infer_assumed_claims, infer_realtime_claims, infer_process_claims, infer_read_write_claims
+from splitbrain.checkers.rw_register.version_order import (
+    INITIAL,
+    CyclicVersions,
+    OrderClaim,
+    infer_assumed_claims,
+    infer_process_claims,
+    infer_read_write_claims,
+    infer_realtime_claims,
+)
 from splitbrain.checkers.rw_register.versions import Key, Versions
 from splitbrain.checkers.transactions.edges import RW, WR, WW
 from splitbrain.checkers.transactions.txns import Txn

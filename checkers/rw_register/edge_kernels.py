@@ -1,9 +1,10 @@
-"""Kernels for invalid.py that find what committed transactions read, and infer dependencies by the rules of dependencies.py.
+"""Kernels for array_anomalies.py that find what committed transactions read, and infer dependencies by the rules of dependencies.py.
 
 An invalid history of a million transactions has ten million such facts, for which plain Python takes minutes.
 
 Versions are numbers: first the writes in history order, then the initial version (null) of each key. -1 is a value that was never written.
-`Noted` in invalid.py describes the arrays, and kernels.py the hash table. t is a transaction, m a micro-op, v a version and k a key.
+`VersionIndex` in array_anomalies.py describes the arrays, and kernels.py the hash table. t is a transaction, m a micro-op, v a version and
+k a key.
 
 Invariant: keys are visited in order of first use and edges are recorded in the same order as by the plain rules, so if an edge has several
 reasons, both paths name the same one.
@@ -218,15 +219,19 @@ def _record_initial_edges(found, recorded, times, of_txn, read_by, start, candid
                     upper = middle
             head_end, window_start, end = min(count, near), max(near, place - near), min(count, place + near)
         for i in range(head_end):
-            recorded = _record_edge(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+            recorded = _record_edge(
+                found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start
+            )
         for i in range(window_start, end):
-            recorded = _record_edge(found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start)
+            recorded = _record_edge(
+                found, recorded, call, ret, component, r, of_txn[candidates[i]], RW, ALWAYS, INITIAL, candidates[i], start
+            )
     return recorded
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _record_realtime_edges(found, recorded, times, of_txn, read_by, finals, by_return, begin, end, newest):  # type: ignore[no-untyped-def]
-    """Record the edges between versions whose writers follow each other directly in real time, like `successive` in orders.py.
+    """Record the edges between versions whose writers follow each other directly in real time, like `realtime_pairs` in version_order.py.
 
     Pairs within one process were recorded earlier.
     """

@@ -5,14 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any
 
-from splitbrain.checkers.rw_register.dependencies import Edges, Dependency
+from splitbrain.checkers.rw_register.dependencies import Dependency, Edges
 from splitbrain.checkers.rw_register.fractured import Demand, FracturedRead
-from splitbrain.checkers.rw_register.version_order import INITIAL, LINEARIZABLE, READ_BEFORE_WRITE, PROCESS_ORDER, REAL_TIME, SEQUENTIAL, OrderClaim, CyclicVersions
 from splitbrain.checkers.rw_register.phenomena import Finding
+from splitbrain.checkers.rw_register.version_order import (
+    INITIAL,
+    LINEARIZABLE,
+    PROCESS_ORDER,
+    READ_BEFORE_WRITE,
+    REAL_TIME,
+    SEQUENTIAL,
+    CyclicVersions,
+    OrderClaim,
+)
 from splitbrain.checkers.transactions.cycles import Cycle
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, RW, WR
 from splitbrain.checkers.transactions.formatting import build_anomaly, explain_order_edge, format_txn
-from splitbrain.checkers.transactions.txns import UNSEEN, Mop, Txn, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import UNSEEN, Mop, Txn, format_value, to_json_value
 from splitbrain.harness.core.verdict import Anomaly
 
 MAX_QUOTED = 8  # the most transactions that one message quotes
@@ -106,9 +115,15 @@ def _format_ops(txn: Txn) -> str:
 
 _CLAIM_EXPLAINERS: dict[str, Callable[[OrderClaim], str]] = {
     READ_BEFORE_WRITE: lambda c: f"its writer, {_format_ops(c.first)}, had read {_format_register(c.before)} there",
-    PROCESS_ORDER: lambda c: f"process {c.first.process} wrote the one, {_format_ops(c.first)}, and then the other, {_format_ops(c.second)}",
-    REAL_TIME: lambda c: f"the write of {_format_register(c.before)} had completed, #{c.first.ret}, before this one was invoked, #{c.second.call}",
-    SEQUENTIAL: lambda c: f"process {c.first.process} read or wrote the one, {_format_ops(c.first)}, before the other, {_format_ops(c.second)}",
+    PROCESS_ORDER: lambda c: (
+        f"process {c.first.process} wrote the one, {_format_ops(c.first)}, and then the other, {_format_ops(c.second)}"
+    ),
+    REAL_TIME: lambda c: (
+        f"the write of {_format_register(c.before)} had completed, #{c.first.ret}, before this one was invoked, #{c.second.call}"
+    ),
+    SEQUENTIAL: lambda c: (
+        f"process {c.first.process} read or wrote the one, {_format_ops(c.first)}, before the other, {_format_ops(c.second)}"
+    ),
     LINEARIZABLE: lambda c: (
         f"a transaction that read or wrote the one had completed, #{c.first.ret}, before one that read or wrote the other "
         f"was invoked, #{c.second.call}"
@@ -144,23 +159,28 @@ def explain_finding(finding: Finding) -> Anomaly:
     names = _name_txns(finding.txns)
     by_name = {names[txn.number]: txn for txn in finding.txns}
     sentence = _EXPLAINERS[finding.type](finding, list(by_name))
-    message = f"{'. '.join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])}. {sentence}, a contradiction."
+    message = (
+        f"{'. '.join(format_txn(name, txn, format_mop) for name, txn in list(by_name.items())[:MAX_QUOTED])}. {sentence}, a contradiction."
+    )
     witness = {"edges": [], "key": to_json_value(finding.key), "value": _to_json(finding.value), "expected": _to_json(finding.expected)}
     return build_anomaly(finding.type, message, by_name, _mop_to_json, witness, to_json_value(finding.key))
 
 
 _EXPLAINERS: dict[str, Callable[[Finding, list[str]], str]] = {
     "internal": lambda f, n: (
-        f"By its own earlier micro-ops {n[0]} must read {_format_register(f.expected)} in {format_value(f.key)}, yet it read {_format_register(f.value)}"
+        f"By its own earlier micro-ops {n[0]} must read {_format_register(f.expected)} in {format_value(f.key)}, yet it read "
+        f"{_format_register(f.value)}"
     ),
     "future-read": lambda f, n: f"{n[0]} read {_format_register(f.value)} in {format_value(f.key)} before it wrote it",
     "garbage-read": lambda f, n: f"{n[0]} read {_format_register(f.value)} in {format_value(f.key)}, though it was never written",
     "G1a": lambda f, n: f"{n[0]} failed and so never wrote {_format_register(f.value)} to {format_value(f.key)}, yet {n[1]} read it",
     "G1b": lambda f, n: (
-        f"{n[1]} read {_format_register(f.value)} in {format_value(f.key)}, after which {n[0]} still wrote there: {n[1]} saw {n[0]} half done"
+        f"{n[1]} read {_format_register(f.value)} in {format_value(f.key)}, after which {n[0]} still wrote there: {n[1]} saw "
+        f"{n[0]} half done"
     ),
     "dirty-update": lambda f, n: (
-        f"{n[0]} failed, yet {n[1]} read its {_format_register(f.value)} in {format_value(f.key)} and wrote there: it built on a write that never happened"
+        f"{n[0]} failed, yet {n[1]} read its {_format_register(f.value)} in {format_value(f.key)} and wrote there: it built on a "
+        "write that never happened"
     ),
     "lost-update": lambda f, n: (
         f"{', '.join(n)} all read {format_value(f.key)} as {_format_register(f.value)} and wrote it: "

@@ -8,7 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, Loops, OrderProblem, is_valid_order, find_serial_order, build_order_problem
+from splitbrain.checkers.rw_register.serial_order import (
+    PLAIN_LOOPS,
+    Loops,
+    OrderProblem,
+    build_order_problem,
+    find_serial_order,
+    is_valid_order,
+)
 from splitbrain.checkers.transactions.txns import NEVER, Txn
 
 MIN_TXNS_TO_COMPILE = 20_000  # below this, plain Python takes under a second, as long as loading the compiled code
@@ -26,7 +33,7 @@ def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
     loops = PLAIN_LOOPS
     if len(txns) > MIN_TXNS_TO_COMPILE:
         try:
-            from splitbrain.checkers.rw_register.compiled import problem_to_arrays, load_compiled_loops
+            from splitbrain.checkers.rw_register.compiled import load_compiled_loops, problem_to_arrays
 
             loops, steps = load_compiled_loops(), problem_to_arrays(steps)
         except RuntimeError:

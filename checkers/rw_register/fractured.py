@@ -19,12 +19,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Mapping, Sequence
 from typing import NamedTuple
 
-from splitbrain.checkers.rw_register.dependencies import Edges, Dependency
+from splitbrain.checkers.rw_register.dependencies import Dependency, Edges
 from splitbrain.checkers.rw_register.versions import Versions
+from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.components import cyclic_components
 from splitbrain.checkers.transactions.cycles import find_shortest_ww_wr_cycle
 from splitbrain.checkers.transactions.edges import RW, WR, WW, group_by_source
-from splitbrain.checkers.transactions.component_graph import ComponentGraph
 from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 
 
@@ -127,7 +127,9 @@ def build_null_fracture(sight: ObservedWrite, reader: Txn, key: Hashable, value:
     )
 
 
-def find_demand_cycles(txns: Sequence[Txn], order: Mapping[tuple[int, int], Dependency | Demand], groups: Sequence[Sequence[int]]) -> list[FracturedRead]:
+def find_demand_cycles(
+    txns: Sequence[Txn], order: Mapping[tuple[int, int], Dependency | Demand], groups: Sequence[Sequence[int]]
+) -> list[FracturedRead]:
     """Return a shortest cycle for each of these components of `order`, if that cycle contains a demand."""
     found: list[FracturedRead] = []
     grouped = group_by_source(order, {member for members in groups for member in members})

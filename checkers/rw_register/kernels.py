@@ -1,7 +1,7 @@
 """Kernels for arrays.py that number the writes and find the write that each read saw.
 
 serial_order.py needs versions as numbers, which takes a hash table of all writes, and numpy has none. The rules are the same as in
-`steps_of` there: any unexplained read makes the conversion fail.
+`build_order_problem` there: any unexplained read makes the conversion fail.
 
 outcome, first, size      per transaction: its outcome, the index of its first micro-op, and how many it has
 f, key, value, length     per micro-op; `null` is the code of the value null
@@ -101,7 +101,9 @@ def resolve_reads(  # type: ignore[no-untyped-def]
 
 
 @njit(cache=True, nogil=True)
-def fill_problem(call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_at, reader, write_at, write, first, last, chain, never):  # type: ignore[no-untyped-def]
+def fill_problem(  # type: ignore[no-untyped-def]
+    call, ret, of_key, of_txn, kept, read_at, read, key, writer, reader_at, reader, write_at, write, first, last, chain, never
+):
     """Fill the remaining arrays of `Steps` in serial_order.py, except `rank`. Return the number of entries in `write`."""
     writes = len(of_txn)
     for version in range(len(key)):

@@ -1,7 +1,7 @@
 """Check a large register history that was read as columns, without creating an object for each transaction.
 
-serial_order.py confirms valid histories, and invalid.py finds the anomalies of the others. A history that neither decides goes to the plain
-Python rules.
+serial_order.py confirms valid histories, and array_anomalies.py finds the anomalies of the others. A history that neither decides goes to
+the plain Python rules.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
-from splitbrain.checkers.rw_register.serial_order import OrderProblem, search_serial_order, is_valid_order
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.rw_register.serial_order import OrderProblem, is_valid_order, search_serial_order
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
 
 
 class OrderAttempt(NamedTuple):

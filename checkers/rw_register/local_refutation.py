@@ -21,7 +21,9 @@ MARGINS = (100, 1000)  # how many positions of the history to include on each si
 MAX_CONFLICTS = 2_000  # per search
 
 
-def refute_locally(steps: OrderProblem, txns: Sequence[Txn], expected: str, ended: tuple[int, int]) -> tuple[list[Anomaly], dict[str, int]] | None:
+def refute_locally(
+    steps: OrderProblem, txns: Sequence[Txn], expected: str, ended: tuple[int, int]
+) -> tuple[list[Anomaly], dict[str, int]] | None:
     """Search around the positions `ended` and return (anomalies, counts), or None if no part is refuted."""
     import numpy as np
 

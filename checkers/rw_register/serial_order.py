@@ -93,7 +93,9 @@ def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
         # The reads of a committed transaction with unknown outcome would count too, which this path does not support.
         if committed[txn.number] and txn.outcome == INFO and any(m.kind != WRITE and m.value is not UNSEEN for m in txn.mops):
             return None
-    return _assemble_problem(txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads)
+    return _assemble_problem(
+        txns, numbers, keys, [final[v] and committed[writer.number] for v, writer in enumerate(writers)], writers, reads
+    )
 
 
 def _resolve_external_reads(

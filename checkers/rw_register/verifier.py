@@ -11,11 +11,11 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.serial.verifier import verify_witness as of_orders
-from splitbrain.checkers.transactions.verifier import classify_cycle, is_simple_cycle, is_same_value
 from splitbrain.checkers.transactions.txns import select_mops_op
+from splitbrain.checkers.transactions.verifier import classify_cycle, is_same_value, is_simple_cycle
 from splitbrain.checkers.weak_isolation.verifier import verify_witness as of_levels
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 
 class _Txn(NamedTuple):
@@ -171,7 +171,9 @@ def _verify_cyclic_versions(key: Any, claims: list[dict[str, Any]], txns: dict[i
         return False
     if len(claims) == 1:
         return claims[0]["after"] is None
-    return all(is_same_value(claim["after"], following["before"]) for claim, following in zip(claims, [*claims[1:], claims[0]], strict=True))
+    return all(
+        is_same_value(claim["after"], following["before"]) for claim, following in zip(claims, [*claims[1:], claims[0]], strict=True)
+    )
 
 
 def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], all_txns: list[_Txn]) -> bool:
@@ -195,7 +197,9 @@ def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], all_txns: list
     if anomaly.type == "dirty-update":
         return read and wrote_value and first.outcome == "fail" and last.read_first(key, value) and bool(last.writes(key))
     assert anomaly.type == "lost-update", anomaly.type
-    return len(quoted_txns) > 1 and all(_is_committed(t, all_txns) and t.read_first(key, value) and bool(t.writes(key)) for t in quoted_txns)
+    return len(quoted_txns) > 1 and all(
+        _is_committed(t, all_txns) and t.read_first(key, value) and bool(t.writes(key)) for t in quoted_txns
+    )
 
 
 def _contradicts_itself(txn: _Txn, key: Any) -> bool:

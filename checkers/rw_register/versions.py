@@ -1,7 +1,7 @@
 """Index which transaction wrote and read each register value, and infer which transactions committed.
 
-A read shows only one version, so the version order is inferred separately (orders.py). No value may be written twice to a key, and null
-counts as written at the start. Otherwise a read does not identify its write, and `repeated` names the value.
+A read shows only one version, so the version order is inferred separately (version_order.py). No value may be written twice to a key, and
+null counts as written at the start. Otherwise a read does not identify its write, and `repeated` names the value.
 
 A transaction committed if it is ok, or if its outcome is unknown and a committed transaction read one of its values. Only reads of
 committed transactions count, because an aborted one may have seen anything. The versions of a key are the last writes of committed

@@ -38,7 +38,9 @@ def tighten(
         for key_number in range(len(rank_at) - 1):
             sort_by_midpoint(rank, rank_at[key_number], rank_at[key_number + 1], first, last)
             changed = (
-                narrow_by_version_order(rank, rank_at[key_number], rank_at[key_number + 1], low, high, reader_at, reader, writer, chain, first, last)
+                narrow_by_version_order(
+                    rank, rank_at[key_number], rank_at[key_number + 1], low, high, reader_at, reader, writer, chain, first, last
+                )
                 or changed
             )
         if not changed:

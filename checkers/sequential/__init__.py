@@ -14,4 +14,6 @@ from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
 
-__getattr__ = lazy_getattr(__name__, CausalRegister="checker", PramRegister="checker", SequentialRegister="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(
+    __name__, CausalRegister="checker", PramRegister="checker", SequentialRegister="checker", verify_witness="verifier"
+)

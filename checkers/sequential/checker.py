@@ -18,17 +18,17 @@ from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_
 from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, freeze, thaw
 from splitbrain.checkers.linearizable.prepared import OutOfBudget
 from splitbrain.checkers.models import load_model_table, weakest
+from splitbrain.checkers.options import validate_options
+from splitbrain.checkers.sequential.explanation import explain_violation
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sequential.search import has_order
 from splitbrain.checkers.sequential.shrink import SEQUENTIAL, build_forced_order, shrink_violation
-from splitbrain.checkers.sequential.explanation import explain_violation
 from splitbrain.checkers.sequential.views import CAUSAL, CONVERGENT, PRAM, find_view_violation
-from splitbrain.checkers.options import validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 ANOMALY_TYPES = {SEQUENTIAL: "nonsequential", CAUSAL: "noncausal", CONVERGENT: "nonconvergent", PRAM: "nonpram"}
 MAX_CLOCK_ENTRIES = 40_000_000  # operations times processes
@@ -106,7 +106,11 @@ class _MemoryModelChecker:
         if sources.ambiguous:
             node = program.nodes[sources.ambiguous[0]]
             what = (
-                "was refused" if node.op.f == FAILED_CAS else "saw a string" if self._has_appends(program) else "saw a value with several writers"
+                "was refused"
+                if node.op.f == FAILED_CAS
+                else "saw a string"
+                if self._has_appends(program)
+                else "saw a value with several writers"
             )
             unsure = f"{format_count(len(sources.ambiguous), 'operation')}, first #{node.op.index}, {what}"
             reason = f"{unsure}: what they saw is not certain; nothing certain is wrong"
@@ -135,7 +139,9 @@ class _MemoryModelChecker:
         ops = sorted({index for node in part.nodes for index in (node.op.index, node.op.done) if index >= 0})
         keys = {node.key for node in part.nodes}
         key = thaw(next(iter(keys))) if len(keys) == 1 else None
-        anomaly = Anomaly(ANOMALY_TYPES[self.checked_model], explain_violation(part, self.checked_model), ops, self.checked_model, key, names, witness)
+        anomaly = Anomaly(
+            ANOMALY_TYPES[self.checked_model], explain_violation(part, self.checked_model), ops, self.checked_model, key, names, witness
+        )
         return Verdict(False, anomalies=[anomaly], counts={anomaly.type: 1}, not_models=weakest(names))
 
 

@@ -1,8 +1,8 @@
 """Shrinks a violation to a few operations that still have no order, so that a person can check them by hand.
 
 Nobody can check a cycle through forty operations by hand, but four are easy. Only operations whose absence cannot cause a violation are
-dropped: reads, failed cas, and writes and cas whose value no remaining operation observes. A cas may also be relaxed to a write. witness.py
-verifies every result by these rules.
+dropped: reads, failed cas, and writes and cas whose value no remaining operation observes. A cas may also be relaxed to a write.
+verifier.py verifies every result by these rules.
 """
 
 from __future__ import annotations

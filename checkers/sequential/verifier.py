@@ -13,11 +13,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, WRITE, Operation, operations_by_key, freeze
-from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.linearizable.operations import APPEND, CAS, FAILED_CAS, READ, WRITE, Operation, freeze, operations_by_key
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 MAX_STATES = 500_000  # pairs of (remaining ops, values of the keys) that may be visited
 
@@ -154,7 +154,9 @@ def _has_view(ops: Sequence[_Quoted], viewer: Any, causal: bool, initial: Any) -
     for i in visible:  # a crashed write whose value was seen did take effect
         op = ops[i].op
         part.append(ops[i]._replace(op=op._replace(ret=-1)) if op.crashed and (ops[i].key, op.written) in seen else ops[i])
-    return _has_legal_order(part, {(visible.index(i), visible.index(j)) for i, j in closed if i in visible and j in visible}, initial, answering)
+    return _has_legal_order(
+        part, {(visible.index(i), visible.index(j)) for i, j in closed if i in visible and j in visible}, initial, answering
+    )
 
 
 def _has_convergent_order(ops: Sequence[_Quoted], initial: Any) -> bool:

@@ -26,7 +26,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.sequential.graph import AFTER, READS, Graph, EdgeReason
+from splitbrain.checkers.sequential.graph import AFTER, READS, EdgeReason, Graph
 from splitbrain.checkers.sequential.programs import Program, Sources
 
 CAUSAL, PRAM, CONVERGENT = "causal", "PRAM", "convergent"

@@ -8,7 +8,7 @@ Idea: some edges between transactions are certain, and the others depend on choi
 valid if and only if some set of choices leaves the graph acyclic. decide.py describes the steps of the search.
 
 Invariant: a valid verdict comes with an order that certificate.py has executed. An invalid one comes with a cycle for every combination of
-choices, which proof.py can verify.
+choices, which verifier.py can verify.
 
 Example: A writes x = 1 and y = 1, B writes x = 2 and y = 2, and R reads x = 1 and y = 2. If A precedes B, then B overwrote the x that R
 read, so R -rw-> B -wr-> R. If B precedes A, the same happens with y and A. Both choices close a cycle, so there is no order.
@@ -28,4 +28,4 @@ from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 MODELS = {"serial": Model("strict-serializable", [CheckerSpec("serial")], "serializable")}
 
-__getattr__ = lazy_getattr(__name__, Serial="checker", verify_witness="proof")
+__getattr__ = lazy_getattr(__name__, Serial="checker", verify_witness="verifier")

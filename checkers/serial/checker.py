@@ -13,18 +13,18 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, ClassVar
 
-from splitbrain.checkers.models import model_named, prohibited, strongest, load_model_table, weakest
+from splitbrain.checkers.models import load_model_table, model_named, prohibited, strongest, weakest
 from splitbrain.checkers.serial.certificate import respects_time_order
 from splitbrain.checkers.serial.decide import DEFAULT_BUDGET, MODELS, Decision, decide_model
+from splitbrain.checkers.serial.explanation import explain_finding, explain_refutation, sort_weakest_first
 from splitbrain.checkers.serial.problem import Finding
-from splitbrain.checkers.serial.explanation import sort_weakest_first, explain_finding, explain_refutation
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
 from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_SHOWN = 8
 MAX_TXNS_FOR_OTHER_MODELS = 3_000  # up to this many transactions an invalid history is checked against weaker models too
@@ -78,7 +78,9 @@ def _gc_disabled() -> Iterator[None]:
             gc.enable()
 
 
-def check_serial(txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET) -> Verdict:
+def check_serial(
+    txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET
+) -> Verdict:
     """Return the verdict on these transactions. `by_sessions` and `first` are passed on to the search."""
     outcomes = Counter(txn.outcome for txn in txns)
     keys = len({mop.key for txn in txns for mop in txn.mops})
@@ -136,7 +138,9 @@ def explain_decision(decision: Decision, txns: Sequence[Txn]) -> tuple[list[Anom
     if decision.refutation is not None:
         explanations.append(explain_refutation(decision.refutation, txns))
         counts[explanations[-1].type] = 1
-    return [Anomaly(one.type, one.message, one.ops, rules_out=sort_weakest_first(one.models), witness=one.witness) for one in explanations], counts
+    return [
+        Anomaly(one.type, one.message, one.ops, rules_out=sort_weakest_first(one.models), witness=one.witness) for one in explanations
+    ], counts
 
 
 def _select_findings(decision: Decision) -> list[Finding]:

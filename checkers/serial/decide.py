@@ -3,10 +3,10 @@
 Serializability, snapshot isolation and their session and real-time variants are one search with different certain edges:
 
 1. Find the possible writers of each read (problem.py), and link versions into chains (chains.py).
-2. Build the graph of certain edges (events.py), and add the orders of chains that it forces (prune.py).
+2. Build the graph of certain edges (event_graph.py), and add the orders of chains that it forces (prune.py).
 3. Guess an order (guess.py) and execute it (certificate.py). If every read is right, the history is valid.
 4. Otherwise turn the choice behind each wrong read into a variable (choices.py), let the solver find an order that is consistent for all
-variables (search.py), and execute that. Repeat.
+variables (solver.py), and execute that. Repeat.
 
 Invariant: every clause holds in every valid order, and every round adds a variable. There are finitely many, so the loop ends, either with
 an order that explains all reads or with a contradiction (refute.py). It gives up after `budget` conflicts.
@@ -22,7 +22,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from splitbrain.checkers.serial.certificate import OrderStep, OrderError, execute_order
+from splitbrain.checkers.serial.certificate import OrderError, OrderStep, execute_order
 from splitbrain.checkers.serial.chains import Chains
 from splitbrain.checkers.serial.choices import Choices, ReadFrom
 from splitbrain.checkers.serial.event_graph import HELPER, EventGraph, RequiredOrder
@@ -73,7 +73,9 @@ class Decision:
     choices: int = 0
 
 
-def decide_model(txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET) -> Decision:
+def decide_model(
+    txns: Sequence[Txn], model: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET
+) -> Decision:
     """Decide one of MODELS for transactions as returned by `read_register_txns`.
 
     With `by_sessions`, positions say nothing about real time, and a real-time model requires only session order. `first` is the number of a
@@ -106,7 +108,9 @@ def _decide_with_order(chains: Chains, known: RequiredOrder, snapshots: bool, by
     pruned = PrunedGraph(events)
     if pruned.dead is not None or len(pruned.order) < len(events.txn):
         return Decision(False, refutation=refute_pruned(pruned))
-    guessed = GreedyScheduler(events, pruned.order, zip(pruned.source, pruned.target), estimate_times(events, by_sessions=by_sessions)).order()
+    guessed = GreedyScheduler(
+        events, pruned.order, zip(pruned.source, pruned.target), estimate_times(events, by_sessions=by_sessions)
+    ).order()
     execution = execute_order(chains.problem, _to_steps(events, guessed), {})
     if not execution.wrong:
         return Decision(True, _to_certificate(events, guessed, execution.absent))

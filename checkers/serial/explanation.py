@@ -15,9 +15,9 @@ from splitbrain.checkers.serial.chains import Chain
 from splitbrain.checkers.serial.choices import ChainOrder, Committed, ReadFrom
 from splitbrain.checkers.serial.event_graph import FIRST_TXN
 from splitbrain.checkers.serial.problem import START, Finding
-from splitbrain.checkers.serial.refute import Refutation, ConditionalCycle, Step
+from splitbrain.checkers.serial.refute import ConditionalCycle, Refutation, Step
 from splitbrain.checkers.transactions.edges import KINDS, PROCESS, REALTIME, RW, WR, WW
-from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Txn, format_value, to_json_value
 
 KIND_NAMES = (*KINDS, "first")
 MAX_QUOTED = 8  # the most transactions and cycles in a message; the witness has all
@@ -179,7 +179,12 @@ def _build_witness_cycle(ring: ConditionalCycle, refutation: Refutation, txn_nam
 def _build_witness_choice(choice: Choice, chains: dict[int, Chain], txn_names: TxnNames) -> dict[str, Any]:
     if isinstance(choice, ChainOrder):
         first, second = chains[choice.first], chains[choice.second]
-        return {"kind": "order", "key": to_json_value(first.key), "first": txn_names.name(first.head), "second": txn_names.name(second.head)}
+        return {
+            "kind": "order",
+            "key": to_json_value(first.key),
+            "first": txn_names.name(first.head),
+            "second": txn_names.name(second.head),
+        }
     if isinstance(choice, ReadFrom):
         writer = None if choice.writer == START else txn_names.name(choice.writer)
         return {"kind": "saw", "reader": txn_names.name(choice.reader), "key": to_json_value(choice.key), "writer": writer}
@@ -191,7 +196,10 @@ def _explain_step(step: Step, txn_names: TxnNames) -> str:
     if step.kind == WR:
         return f"{second} read {_format_register(txn_names.last_write(step.first, step.key))} from {key}, which {first} wrote"
     if step.kind == RW:
-        return f"{first} read {txn_names.format_version(step.source, step.key)} from {key}, which {txn_names.format_version(step.second, step.key)} came after"
+        return (
+            f"{first} read {txn_names.format_version(step.source, step.key)} from {key}, which "
+            f"{txn_names.format_version(step.second, step.key)} came after"
+        )
     if step.kind == WW:
         return f"{txn_names.format_version(step.second, step.key)} came after {txn_names.format_version(step.first, step.key)} in {key}"
     if step.kind == FIRST_TXN:
@@ -211,7 +219,10 @@ def _format_condition(choice: Choice, holds: bool, refutation: Refutation, txn_n
         first, second = refutation.chains[choice.first], refutation.chains[choice.second]
         if not holds:
             first, second = second, first
-        return f"{txn_names.format_version(first.head, first.key)} came before {txn_names.format_version(second.head, first.key)} in {format_value(first.key)}"
+        return (
+            f"{txn_names.format_version(first.head, first.key)} came before {txn_names.format_version(second.head, first.key)} in "
+            f"{format_value(first.key)}"
+        )
     if isinstance(choice, ReadFrom):
         saw = "saw" if holds else "did not see"
         return f"{txn_names.name(choice.reader)} {saw} {txn_names.format_version(choice.writer, choice.key)} in {format_value(choice.key)}"

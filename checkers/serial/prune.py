@@ -79,7 +79,9 @@ class PrunedGraph:
             if not found.news:
                 return
             self.order = topological_order(len(self.events.txn), self.source, self.target)
-            if len(self.order) < len(self.events.txn) or (found.left > MAX_PLAIN_PAIRS and len(found.news) * MIN_PROGRESS_RATIO < found.left):
+            if len(self.order) < len(self.events.txn) or (
+                found.left > MAX_PLAIN_PAIRS and len(found.news) * MIN_PROGRESS_RATIO < found.left
+            ):
                 return
 
     def supporting_pairs(self, tags: Iterable[int]) -> list[SettledPair]:

@@ -2,7 +2,7 @@
 
 An invalid verdict names the transactions and the reason for every edge, and unneeded choices only confuse. Each cycle holds under the
 choices that added its edges. To minimise the set, each choice is dropped in turn and the solver is run again; if the rest is still
-contradictory, that choice was not needed. Each cycle has the fewest choices and then the fewest edges (ordered.py).
+contradictory, that choice was not needed. Each cycle has the fewest choices and then the fewest edges (incremental_order.py).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from splitbrain.checkers.serial.chains import Chain
 from splitbrain.checkers.serial.choices import ChainOrder, Choices, Committed, Overwritten, ReadFrom
-from splitbrain.checkers.serial.event_graph import HELPER, START_TO_COMMIT, EventGraph, EdgeReason
+from splitbrain.checkers.serial.event_graph import HELPER, START_TO_COMMIT, EdgeReason, EventGraph
 from splitbrain.checkers.serial.guess import topological_order
 from splitbrain.checkers.serial.incremental_order import CERTAIN, OrderedGraph
 from splitbrain.checkers.serial.problem import Read
@@ -28,7 +28,7 @@ Item = ChainOrder | Read | Overwritten
 
 
 class Step(NamedTuple):
-    """An edge between transactions. `kind` is ww, wr, rw, process, realtime or `FIRST`; `key` and `source` are as in events.py."""
+    """An edge between transactions. `kind` is ww, wr, rw, process, realtime or `FIRST`; `key` and `source` are as in event_graph.py."""
 
     first: int
     kind: int
@@ -57,7 +57,9 @@ class Refutation(NamedTuple):
     chains: dict[int, Chain]
 
 
-def _find_shortest_cycle(source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]) -> list[tuple[int, int, int]]:
+def _find_shortest_cycle(
+    source: Sequence[int], target: Sequence[int], tag: Sequence[int], outside: frozenset[int]
+) -> list[tuple[int, int, int]]:
     """Return the edges (source, target, tag) of a shortest cycle. `outside` are nodes known to be on no cycle."""
     out: dict[int, list[int]] = {}
     tags: dict[tuple[int, int], int] = {}

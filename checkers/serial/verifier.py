@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.checkers.transactions.txns import select_mops_op
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 UNSEEN = object()
 
@@ -113,7 +113,9 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     named = {quoted["name"]: index.txns.get(quoted["ops"][0]) for quoted in anomaly.witness["txns"]}
     quoted_txns = {name: txn for name, txn in named.items() if txn is not None}
     quotes = [quoted["value"] for quoted in anomaly.witness["txns"]]
-    if len(quoted_txns) < len(named) or [_typed_json(txn.quote) for txn in quoted_txns.values()] != [_typed_json(quote) for quote in quotes]:
+    if len(quoted_txns) < len(named) or [_typed_json(txn.quote) for txn in quoted_txns.values()] != [
+        _typed_json(quote) for quote in quotes
+    ]:
         return False
     if "cycles" not in anomaly.witness:
         return _verify_finding(index, anomaly, list(quoted_txns.values()))
@@ -159,7 +161,9 @@ def _verify_edge(index: _HistoryIndex, edge: dict[str, Any], quoted_txns: Mappin
     if edge["kind"] == "ww":
         return key in first.writes and _is_ordered(index, key, first.call, second.call, assumptions)
     source = quoted_txns[edge["saw"]].call if edge["saw"] else None
-    return _did_read_from(index, first, key, source, assumptions) and (source is None or _is_ordered(index, key, source, second.call, assumptions))
+    return _did_read_from(index, first, key, source, assumptions) and (
+        source is None or _is_ordered(index, key, source, second.call, assumptions)
+    )
 
 
 def _did_read_from(index: _HistoryIndex, reader: _Txn, key: str, writer: int | None, assumptions: list[tuple[Any, ...]]) -> bool:
@@ -186,7 +190,9 @@ def _is_ordered(index: _HistoryIndex, key: str, first: int, second: int, assumpt
     return False
 
 
-def _covers_all_choices(index: _HistoryIndex, witness: dict[str, Any], choices: list[tuple[Any, ...]], quoted_txns: Mapping[str, _Txn]) -> bool:
+def _covers_all_choices(
+    index: _HistoryIndex, witness: dict[str, Any], choices: list[tuple[Any, ...]], quoted_txns: Mapping[str, _Txn]
+) -> bool:
     """Return whether no combination of choices avoids all cycles, given that every read saw one of its possible writers."""
     clauses = [frozenset(((choices[number], not holds) for number, holds in cycle["when"])) for cycle in witness["cycles"]]
     for read in witness["reads"]:

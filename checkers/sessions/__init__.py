@@ -22,5 +22,5 @@ __getattr__ = lazy_getattr(
     ReadYourWrites="checker",
     Sessions="checker",
     WritesFollowReads="checker",
-    verify_witness="witness",
+    verify_witness="verifier",
 )

@@ -14,19 +14,19 @@ from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.linearizable.operations import freeze, show, thaw
 from splitbrain.checkers.linearizable.strict import LinearizabilityCheck
-from splitbrain.checkers.models import model_named, strongest, load_model_table, weakest
+from splitbrain.checkers.models import load_model_table, model_named, strongest, weakest
+from splitbrain.checkers.options import validate_options
 from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister
 from splitbrain.checkers.sequential.programs import Program, Sources, read_program
 from splitbrain.checkers.sessions import monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads
-from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.explanation import build_anomaly
+from splitbrain.checkers.sessions.guarantee import Violation
 from splitbrain.checkers.sessions.versions import KeyVersions, build_key_versions, identify_versions
-from splitbrain.checkers.options import validate_options
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
 VERSION_ORDERS = ("session", "realtime", "ext")
@@ -121,7 +121,9 @@ class _SessionChecker:
         bad = [name for name in self.guarantees if broken[name]]
         if bad:
             shown = [
-                self._build_anomaly(program, one) for name in bad for one in sorted(broken[name], key=lambda one: len(one.circle))[:MAX_REPORTED]
+                self._build_anomaly(program, one)
+                for name in bad
+                for one in sorted(broken[name], key=lambda one: len(one.circle))[:MAX_REPORTED]
             ]
             counts = {name: len(broken[name]) for name in bad}
             holds = [name for name in self.guarantees if not broken[name] and pairs[name]] if not ambiguous else []

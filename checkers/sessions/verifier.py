@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, operations_by_key, freeze, thaw
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.linearizable.operations import CAS, READ, WRITE, Operation, freeze, operations_by_key, thaw
 from splitbrain.harness.check.parse_cache import cached_parser
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 DEMANDED_RULES = {
     "monotonic-reads": {"reads"},

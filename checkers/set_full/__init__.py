@@ -27,4 +27,4 @@ MODELS = {
     "set-full": Model("linearizable", [CheckerSpec("set-full")], fits=lambda seen: seen.adds and not seen.counts),
 }
 
-__getattr__ = lazy_getattr(__name__, SetFull="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, SetFull="checker", verify_witness="verifier")

@@ -15,19 +15,26 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.checkers.final_reads import find_final_reads
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.models import load_model_table, weakest
-from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Read, sets_by_key, find_last_reads, show
-from splitbrain.checkers.set_full.final_state import count_at_end
 from splitbrain.checkers.set_full.classify import LOST, NEVER_READ, RESURRECTED, SEVERITY, STALE, Finding, classify_elements
+from splitbrain.checkers.set_full.explanation import (
+    NONLINEARIZABLE,
+    RULED_OUT,
+    build_anomaly,
+    build_pair_anomaly,
+    list_violated_models,
+    measure_staleness,
+)
+from splitbrain.checkers.set_full.final_state import count_at_end
+from splitbrain.checkers.set_full.operations import INFINITY, Read, SetOperations, find_last_reads, sets_by_key, show
 from splitbrain.checkers.set_full.order import find_contradiction
-from splitbrain.checkers.set_full.explanation import NONLINEARIZABLE, RULED_OUT, list_violated_models, measure_staleness, build_anomaly, build_pair_anomaly
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.final_state import ON_SOME_NODES
 from splitbrain.harness.check.losses import Gap, group_into_losses
-from splitbrain.harness.core.verdict import AtEnd, Verdict
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import AtEnd, Verdict
+from splitbrain.harness.history.history import History
 
 MAX_REPORTED = 8
 MODES = ("set-full", "set", "elements")
@@ -112,9 +119,15 @@ class SetFull:
         broken = {one.finding.type for one in found if _violates_promise(one.finding, is_strict, get_promised_models(expected))}
         facts: dict[str, Any] = {"adds": {kind: outcomes[kind] for kind in ("ok", "fail", "info")}}
         facts.update({name: totals[name] for name in ("reads", "elements", "known", "seen")})
-        facts.update({"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER_READ], **_summarize_staleness(history, found)})
+        facts.update(
+            {"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER_READ], **_summarize_staleness(history, found)}
+        )
         order = [type_ for type_ in SEVERITY if type_ in broken] + [type_ for type_ in SEVERITY if type_ in counts and type_ not in broken]
-        shown = [one for type_ in order for one in _select_reported(_sort_worst_first(history, [one for one in found if one.finding.type == type_]))]
+        shown = [
+            one
+            for type_ in order
+            for one in _select_reported(_sort_worst_first(history, [one for one in found if one.finding.type == type_]))
+        ]
         anomalies = [build_anomaly(history, one.key, one.calls, one.finding, one.final) for one in shown]
         counted = {type_: counts[type_] for type_ in order}
         violated = weakest({model for one in found if one.finding.type != NEVER_READ for model in list_violated_models(one.finding)})
@@ -201,7 +214,9 @@ def _sort_worst_first(history: History, found: list[_KeyFinding]) -> list[_KeyFi
 
 def _summarize_staleness(history: History, found: list[_KeyFinding]) -> dict[str, Any]:
     """Return how late the stale elements appeared, in milliseconds: quantiles, and the 8 worst."""
-    stale = sorted(((measure_staleness(history, one.finding), one) for one in found if one.finding.type == STALE), key=lambda pair: -pair[0])
+    stale = sorted(
+        ((measure_staleness(history, one.finding), one) for one in found if one.finding.type == STALE), key=lambda pair: -pair[0]
+    )
     if not stale:
         return {}
     ascending = [round(latency / 1e6, 6) for latency, _ in reversed(stale)]

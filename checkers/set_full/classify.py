@@ -16,7 +16,7 @@ from collections.abc import Collection, Hashable
 from itertools import chain
 from typing import NamedTuple
 
-from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Read
+from splitbrain.checkers.set_full.operations import INFINITY, Read, SetOperations
 from splitbrain.checkers.set_full.sessions import SessionViolation, find_session_violations
 from splitbrain.checkers.set_full.sweep import Sweep
 from splitbrain.harness.check.final_state import ON_NO_NODE, ON_SOME_NODES

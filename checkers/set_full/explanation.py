@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable
 from typing import Any
 
-from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read, show, decode_element
 from splitbrain.checkers.set_full.classify import DUPLICATE, LOST, NEVER_READ, PHANTOM, RESURRECTED, Finding
+from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetOperations, decode_element, show
 from splitbrain.checkers.set_full.order import Contradiction
 from splitbrain.checkers.set_full.sessions import READ_YOUR_WRITES, SessionViolation
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.final_state import ON_NO_NODE
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 NONLINEARIZABLE = "nonlinearizable"
 RULED_OUT = ["linearizable", "strict-serializable"]
@@ -75,7 +75,9 @@ def build_pair_anomaly(key: Hashable, calls: SetOperations, found: Contradiction
         "known": found.known or None,
     }
     shown_key = None if key is None else decode_element(key)
-    return Anomaly(NONLINEARIZABLE, message[0].upper() + message[1:], sorted(ops), "contradictory-reads", shown_key, list(RULED_OUT), witness)
+    return Anomaly(
+        NONLINEARIZABLE, message[0].upper() + message[1:], sorted(ops), "contradictory-reads", shown_key, list(RULED_OUT), witness
+    )
 
 
 def _format_message(history: History, calls: SetOperations, finding: Finding, reads: tuple[Read, ...], is_final: bool) -> str:
@@ -97,7 +99,9 @@ def _format_message(history: History, calls: SetOperations, finding: Finding, re
     if finding.type != LOST:
         misses = f"{finding.times} reads that began later miss it" if finding.times > 1 else "a read that began later misses it"
         late = f"{measure_staleness(history, finding) / 1e9:.3f} s after it was known"
-        return f"{known}, but {misses} ({missing_reads}, {late}); a later read has it" + "".join(map(_describe_session_violation, finding.own))
+        return f"{known}, but {misses} ({missing_reads}, {late}); a later read has it" + "".join(
+            map(_describe_session_violation, finding.own)
+        )
     if is_final:
         named = [f"#{read.call}{read.place}" for read in reads]
         listed = " and ".join([", ".join(named[:-1]), named[-1]] if len(named) > 1 else named)

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Collection, Hashable, Sequence
 
-from splitbrain.checkers.set_full.operations import INFINITY, Read
 from splitbrain.checkers.set_full.classify import LOST, STALE, Finding
 from splitbrain.checkers.set_full.explanation import measure_staleness
+from splitbrain.checkers.set_full.operations import INFINITY, Read
 from splitbrain.checkers.set_full.sweep import Sweep
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps
 from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.history.history import History
 
 
 def count_at_end(
@@ -49,7 +49,9 @@ def count_at_end(
         at_end.late_reads += sweep.count_reads_missing({one.element for one in stale})
         if any(history.ops[one.known].time for one in stale):
             at_end.late_s = max(at_end.late_s or 0, *(round(measure_staleness(history, one) / 1e9, 6) for one in stale))
-    return find_gaps(_find_first_adds(sweep, gone), (ReadResult(read.call, read.ret, read.elements) for read in calls.reads)) if gone else []
+    return (
+        find_gaps(_find_first_adds(sweep, gone), (ReadResult(read.call, read.ret, read.elements) for read in calls.reads)) if gone else []
+    )
 
 
 def _find_first_adds(sweep: Sweep, elements: Collection[Hashable]) -> dict[Hashable, tuple[int, int]]:

@@ -17,9 +17,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.keys import has_tuple_results, has_named_key, is_pair, check_all_have_keys
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.history.history import Call, History
+from splitbrain.harness.history.keys import check_all_have_keys, has_named_key, has_tuple_results, is_pair
 
 INFINITY = float("inf")
 PLAIN_TYPES = frozenset({int, str})

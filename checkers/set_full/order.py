@@ -19,7 +19,7 @@ from collections.abc import Hashable
 from itertools import pairwise
 from typing import NamedTuple
 
-from splitbrain.checkers.set_full.operations import SetOperations, Read
+from splitbrain.checkers.set_full.operations import Read, SetOperations
 from splitbrain.checkers.set_full.sweep import Sweep
 
 

@@ -11,12 +11,12 @@ import msgspec
 import numpy as np
 from numpy.typing import NDArray
 
-from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read
+from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetOperations
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.arrays.outline import KINDS
-from splitbrain.harness.history.arrays.run_kernels import NULL_VALUE, NON_INTEGER
-from splitbrain.harness.history.arrays.run_lines import RunLines
 from splitbrain.harness.core.op import FAIL, INFO, OK
+from splitbrain.harness.history.arrays.outline import KINDS
+from splitbrain.harness.history.arrays.run_kernels import NON_INTEGER, NULL_VALUE
+from splitbrain.harness.history.arrays.run_lines import RunLines
 
 Ints = NDArray[np.int64]
 
@@ -31,7 +31,10 @@ def prefilter_set_run(lines: RunLines) -> SetOperations | None:
     try:
         call, done = outline.calls()
         outcome = np.where(done < 0, KINDS[INFO], outline.kind[done])
-        adds, reads = (outline.named("add") & (lines.value > NON_INTEGER))[call], (outline.named("read") & (lines.value == NULL_VALUE))[call]
+        adds, reads = (
+            (outline.named("add") & (lines.value > NON_INTEGER))[call],
+            (outline.named("read") & (lines.value == NULL_VALUE))[call],
+        )
         if not (adds | reads).all():
             return None
         reads &= outcome == KINDS[OK]

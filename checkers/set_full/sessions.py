@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Collection, Hashable
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.set_full.operations import SetOperations, Read
+from splitbrain.checkers.set_full.operations import Read, SetOperations
 
 READ_YOUR_WRITES, MONOTONIC_READS = "read-your-writes", "monotonic-reads"
 

@@ -31,7 +31,7 @@ from collections.abc import Hashable, Sequence, Set
 from operator import itemgetter
 from typing import NamedTuple
 
-from splitbrain.checkers.set_full.operations import INFINITY, SetOperations, Change, Read
+from splitbrain.checkers.set_full.operations import INFINITY, Change, Read, SetOperations
 
 
 class Miss(NamedTuple):

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import Call, History
 
 
 class _Op(NamedTuple):

@@ -14,8 +14,8 @@ import msgspec
 from splitbrain.checkers.log.ops import canonical_key
 from splitbrain.checkers.shrink.parts import Parts
 from splitbrain.checkers.transactions.txns import to_hashable
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 Value = tuple[Hashable, Hashable]
 
@@ -68,6 +68,9 @@ def _strip_values(mop: Any, kept_values: set[Value]) -> Any:
     if mop[0] == "send" and len(mop) == 3:
         return mop if (canonical_key(mop[1]), to_hashable(_get_sent_value(mop[2]))) in kept_values else None
     if mop[0] == "poll" and len(mop) == 2 and isinstance(mop[1], dict):
-        shown = {key: [pair for pair in pairs or () if (canonical_key(key), to_hashable(pair[1])) in kept_values] for key, pairs in mop[1].items()}
+        shown = {
+            key: [pair for pair in pairs or () if (canonical_key(key), to_hashable(pair[1])) in kept_values]
+            for key, pairs in mop[1].items()
+        }
         return [mop[0], {key: pairs for key, pairs in shown.items() if pairs}]
     return mop

@@ -17,9 +17,9 @@ import msgspec
 from splitbrain.checkers.linearizable.operations import split_key
 from splitbrain.checkers.shrink.parts import Parts, find_dependencies
 from splitbrain.checkers.transactions.txns import to_hashable
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.keys import is_keyed_by_tuples
-from splitbrain.harness.core.op import OK, Op
 
 QUERY_FUNCTIONS = frozenset(
     {"read", "get", "dequeue", "deq", "pop", "poll", "peek", "drain", "pop_front", "pop_back", "peek_front", "peek_back"}
@@ -31,7 +31,9 @@ ELEMENT_FUNCTIONS = frozenset(
     {"enqueue", "dequeue", "enq", "deq", "push", "pop", "insert", "poll", "peek", "push_front", "push_back", "pop_front", "pop_back"}
     | {"peek_front", "peek_back", "contains"}
 )
-READ_ONLY_FUNCTIONS = frozenset({"read", "get", "peek", "contains", "value", "generate", "elements", "dump", "watch", "peek_front", "peek_back"})
+READ_ONLY_FUNCTIONS = frozenset(
+    {"read", "get", "peek", "contains", "value", "generate", "elements", "dump", "watch", "peek_front", "peek_back"}
+)
 
 
 def has_tuple_keys(history: History) -> bool:
@@ -40,7 +42,9 @@ def has_tuple_keys(history: History) -> bool:
     An invocation with [k, nil] that completes with a list of elements is not keyed.
     """
     answers = [call.completion for call in history.calls() if call.invoke.f in QUERY_FUNCTIONS and call.outcome == OK]
-    return is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS) and all(isinstance(op.value, list) and len(op.value) == 2 for op in answers if op is not None)
+    return is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS) and all(
+        isinstance(op.value, list) and len(op.value) == 2 for op in answers if op is not None
+    )
 
 
 def split_registers(history: History, fine: bool) -> Parts:

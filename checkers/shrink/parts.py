@@ -9,8 +9,8 @@ from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 
 import msgspec
 
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import Call, History
 
 
 class Parts:

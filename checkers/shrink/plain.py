@@ -18,8 +18,8 @@ from splitbrain.checkers.linearizable.operations import split_key
 from splitbrain.checkers.shrink.objects import ELEMENT_FUNCTIONS, READ_ONLY_FUNCTIONS, has_tuple_keys, split_by_element, split_registers
 from splitbrain.checkers.shrink.parts import Parts
 from splitbrain.checkers.transactions.txns import to_hashable
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.history.history import History
 
 
 def split_by_operation(history: History, fine: bool) -> Parts:

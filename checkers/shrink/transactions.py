@@ -16,9 +16,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.checkers.shrink.parts import Parts, find_dependencies
-from splitbrain.checkers.transactions.txns import APPEND, READ, to_hashable, select_mops_op
-from splitbrain.harness.history.history import Call, History
+from splitbrain.checkers.transactions.txns import APPEND, READ, select_mops_op, to_hashable
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import Call, History
 
 Atom = tuple[Hashable, Hashable]
 

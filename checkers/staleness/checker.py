@@ -9,14 +9,23 @@ from typing import Any, ClassVar, NamedTuple
 from splitbrain.checkers.conventions import NIL_HELP, apply_nil_option, suggest_register_assumptions, validate_nil
 from splitbrain.checkers.findings import unknown_without_real_time
 from splitbrain.checkers.latest_writes import check_latest_writes
-from splitbrain.checkers.linearizable.operations import CAS, INFINITY, READ, WRITE, Operation, operations_by_key, freeze, show, thaw
+from splitbrain.checkers.linearizable.operations import CAS, INFINITY, READ, WRITE, Operation, freeze, operations_by_key, show, thaw
 from splitbrain.checkers.options import validate_options
-from splitbrain.checkers.staleness_stats import MAX_REPORTED, ReadStaleness, rank_by_staleness, count_stale_before_faults, pair_with_faults, compute_distribution, compute_group_distributions, build_histogram
+from splitbrain.checkers.staleness_stats import (
+    MAX_REPORTED,
+    ReadStaleness,
+    build_histogram,
+    compute_distribution,
+    compute_group_distributions,
+    count_stale_before_faults,
+    pair_with_faults,
+    rank_by_staleness,
+)
 from splitbrain.harness.check.protocol import CheckContext, Otherwise
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.verdict import Anomaly, Verdict
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 VERSION_BUCKETS = (0, 1, 2, 4, 8, 16, 32, 64, 128)
 MILLISECOND_BUCKETS = (0, 1, 3, 10, 30, 100, 300, 1000, 3000, 10_000)

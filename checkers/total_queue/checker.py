@@ -10,15 +10,15 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
-from splitbrain.checkers.transactions.txns import NEVER, to_hashable, to_json_value, format_value
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
+from splitbrain.checkers.transactions.txns import NEVER, format_value, to_hashable, to_json_value
 from splitbrain.harness.check.final_state import ENQUEUES
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import FAIL, INFO
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
 from splitbrain.harness.core.util.formatting import format_count, format_times
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Verdict
+from splitbrain.harness.history.history import History
 
 LOST, PHANTOM, DUPLICATE = "lost-write", "phantom-element", "duplicate-element"
 DELIVERIES = ("at-least-once", "exactly-once")
@@ -253,7 +253,9 @@ def _explain_duplicate(key: Hashable, element: Hashable, given: list[Act], tries
     by_then = f"by #{given[-1].ret} {format_value(element)} had gone in {format_times(len(tries))} at most"
     message = f"{format_key_prefix(key)}{by_then}, and come out {format_times(len(given))}, lastly of {quoted}"
     ops = sorted({index for act in [*takers, *tries] for index in act.ops})
-    return Anomaly(DUPLICATE, message, ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [act.call for act in takers]})
+    return Anomaly(
+        DUPLICATE, message, ops, key=to_json_value(key), witness={"element": to_json_value(element), "taken": [act.call for act in takers]}
+    )
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:

@@ -10,8 +10,8 @@ The type of a cycle determines which consistency models it rules out:
 
 The suffix -process means that the cycle also needs process order, and -realtime that it also needs real-time order.
 
-Idea: each type is a rule about the sequence of edge kinds, written as a small automaton, and `Region.shortest` finds the shortest path that
-the automaton accepts. Cycles are never enumerated.
+Idea: each type is a rule about the sequence of edge kinds, written as a small automaton, and `ComponentGraph.find_shortest_path` finds the
+shortest path that the automaton accepts. Cycles are never enumerated.
 
 Invariant: a type is searched for only if no type that implies it was found in the component. Every walk that obeys its rule therefore has
 exactly that type, and existence is a question of reachability. G-single-item is an rw edge u -> v plus a path from v to u without rw.
@@ -30,9 +30,18 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import NamedTuple
 
+from splitbrain.checkers.transactions.component_graph import (
+    ANY_DEPENDENCY,
+    WW_ONLY,
+    WW_OR_WR,
+    Automaton,
+    ComponentGraph,
+    Path,
+    TransitionTable,
+    allow_process_edges,
+)
 from splitbrain.checkers.transactions.components import strong_components
 from splitbrain.checkers.transactions.edges import PROCESS, REALTIME, RW, WR, WW
-from splitbrain.checkers.transactions.component_graph import ANY_DEPENDENCY, WW_ONLY, WW_OR_WR, Automaton, Path, ComponentGraph, TransitionTable, allow_process_edges
 
 NO_LIMIT = 1 << 30
 ACCEPT_START_STATE = frozenset({0})
@@ -42,7 +51,13 @@ SINGLE_RW: TransitionTable = ((0, 0, 1, -1), (1, 1, -1, -1))  # the state is the
 ADJACENT_RW: TransitionTable = ((0, 0, 1, -1), (0, 0, 2, -1), (2, 2, 2, -1))  # 1: the last edge was rw; 2: two rw edges were adjacent
 BASE_TYPES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
 # Type -> the types that make a search for it unnecessary.
-IMPLIED_BY = {"G0": ("G0",), "G1c": ("G0", "G1c"), "G-single-item": BASE_TYPES[2:3], "G-nonadjacent-item": BASE_TYPES[2:4], "G2-item": BASE_TYPES[2:5]}
+IMPLIED_BY = {
+    "G0": ("G0",),
+    "G1c": ("G0", "G1c"),
+    "G-single-item": BASE_TYPES[2:3],
+    "G-nonadjacent-item": BASE_TYPES[2:4],
+    "G2-item": BASE_TYPES[2:5],
+}
 CYCLE_TYPES = tuple(base + suffix for suffix in ("", "-process", "-realtime") for base in BASE_TYPES)
 
 
@@ -53,7 +68,9 @@ class Cycle(NamedTuple):
     steps: Path
 
 
-def find_component_cycles(plain: ComponentGraph, process: ComponentGraph | None = None, realtime: ComponentGraph | None = None) -> Iterator[Cycle]:
+def find_component_cycles(
+    plain: ComponentGraph, process: ComponentGraph | None = None, realtime: ComponentGraph | None = None
+) -> Iterator[Cycle]:
     """Yield one shortest cycle of each type that the component contains and that no other type found there implies.
 
     `process` and `realtime` are the same component with the extra dependencies that can be inferred only by assuming process order or
@@ -245,7 +262,9 @@ def _build_finders(process: bool) -> dict[str, Callable[[ComponentGraph], Path |
         "G1c": _plain_cycle_finder(widen(WW_OR_WR)),
         "G-single-item": _rw_cycle_finder(Automaton(widen(WW_OR_WR), 0, ACCEPT_START_STATE), True, _all_candidates),
         # Start in state 1, just after the closing rw edge, and accept only state 4, in which that edge may follow.
-        "G-nonadjacent-item": _rw_cycle_finder(Automaton(widen(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(process)),
+        "G-nonadjacent-item": _rw_cycle_finder(
+            Automaton(widen(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(process)
+        ),
         "G2-item": _rw_cycle_finder(Automaton(widen(ANY_DEPENDENCY), 0, ACCEPT_START_STATE), False, _cyclic_candidates(process)),
     }
 

@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
+from splitbrain.harness.history.history import Call, History
 
 NEVER = 1 << 62  # the completion position of an op that has no known end
 APPEND, READ, WRITE = "append", "r", "w"

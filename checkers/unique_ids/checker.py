@@ -8,10 +8,10 @@ from typing import Any, ClassVar
 
 from splitbrain.checkers.acts import Act, acts_by_key, format_key_prefix, get_acts_of_key, make_unsupported_op_error
 from splitbrain.checkers.findings import Findings
-from splitbrain.checkers.transactions.txns import to_hashable, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import format_value, to_hashable, to_json_value
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 DUPLICATE = "duplicate-id"
 MAX_SHOWN_IDS = 48

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from splitbrain.checkers.verification.excerpts import Excerpts, is_decoded
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 if TYPE_CHECKING:
     from splitbrain.checkers.verification.sets import SetExcerpts
@@ -62,7 +62,7 @@ class Witnesses:
             return [lambda anomaly: self.excerpts.of_calls(anomaly.ops)]
         if family in ("linearizable", "monitors") and self.history.columns is not None and not is_decoded(self.history):
             return [self.excerpts.of_values]
-        return []  # the verifier reuses the checker's parsed ops (harness.judge.readings)
+        return []  # the verifier reuses the checker's parsed ops (harness.check.parse_cache)
 
     @cached_property
     def _transactions(self) -> TxnExcerpts:

@@ -10,11 +10,11 @@ from collections.abc import Iterable
 from functools import cached_property
 from typing import Any
 
-from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.core.op import INFO, INVOKE, Op
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.history.history import History
 
 SEARCH_WINDOW = 64  # how many ops are searched first for the other half of a call
 

@@ -13,13 +13,13 @@ from collections.abc import Hashable, Iterator, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
-from splitbrain.checkers.transactions.txns import to_hashable, select_mops_op
+from splitbrain.checkers.transactions.txns import select_mops_op, to_hashable
 from splitbrain.checkers.verification.excerpts import Excerpts
-from splitbrain.harness.history.arrays.columns import TYPES
-from splitbrain.harness.history.history import Call, History
-from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.arrays.columns import TYPES
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.history.history import Call, History
 
 Pair = tuple[Hashable, Hashable]  # (key, value); in columns, their numeric codes
 
@@ -37,7 +37,9 @@ class TxnExcerpts:
 
     def __init__(self, excerpts: Excerpts, anomalies: Sequence[Anomaly]) -> None:
         self.excerpts, self.anomalies, history = excerpts, anomalies, excerpts.history
-        self.table = _ColumnLookup(history) if history.txns is not None or get_session_columns(history) is not None else _ObjectLookup(history)
+        self.table = (
+            _ColumnLookup(history) if history.txns is not None or get_session_columns(history) is not None else _ObjectLookup(history)
+        )
         self.first = [next(op.index for op in history.ops[:1000] if op.is_client)] if history.header.get("first_txn") else []
 
     def of_values(self, anomaly: Anomaly) -> History:

@@ -43,4 +43,4 @@ MEANS = {
 }
 MODELS = {"watch": Model("linearizable", [CheckerSpec("watch")], own=frozenset({"watch"}), reads=frozenset({"watch"}))}
 
-__getattr__ = lazy_getattr(__name__, Watch="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, Watch="checker", verify_witness="verifier")

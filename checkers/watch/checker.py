@@ -10,13 +10,27 @@ from functools import partial
 from typing import ClassVar
 
 from splitbrain.checkers.findings import Findings, unknown_without_real_time
-from splitbrain.checkers.transactions.txns import NEVER, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import NEVER, format_value, to_json_value
 from splitbrain.checkers.watch.model import WriteSequence
-from splitbrain.checkers.watch.rules import BOOKMARK, CREATE, DUPLICATE, FILTER, GAP, PHANTOM, PREV, RESUME, SPLIT, UNORDERED, WRONG, Violation, find_stream_violations
+from splitbrain.checkers.watch.rules import (
+    BOOKMARK,
+    CREATE,
+    DUPLICATE,
+    FILTER,
+    GAP,
+    PHANTOM,
+    PREV,
+    RESUME,
+    SPLIT,
+    UNORDERED,
+    WRONG,
+    Violation,
+    find_stream_violations,
+)
 from splitbrain.checkers.watch.streams import Event, ProgressMark, Write, read_writes_and_streams
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 REVISION_ORDER, SHARED_REVISION = "revision-order", "shared-revision"
 SEVERITY = (PHANTOM, WRONG, GAP, RESUME, BOOKMARK, SPLIT, DUPLICATE, UNORDERED, FILTER, PREV, CREATE, SHARED_REVISION, REVISION_ORDER)
@@ -113,7 +127,10 @@ def _explain_violation(violation: Violation, model: WriteSequence) -> Anomaly:
         witness |= {"revision": revision, "key": to_json_value(key), "missing": True, "known_by": by}
         ops.append(by)
         value = f" {format_value(change.value)}" if change.kind == "put" else ""
-        message = f"{watch} (from revision {stream.start}) never delivered {change.kind} {format_value(key)}{value} at revision {revision} (#{by})"
+        message = (
+            f"{watch} (from revision {stream.start}) never delivered {change.kind} {format_value(key)}{value} at revision "
+            f"{revision} (#{by})"
+        )
         message += _explain_missing(violation)
     return Anomaly(violation.type, message, sorted(set(ops)), witness=witness)
 

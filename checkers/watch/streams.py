@@ -14,10 +14,10 @@ from collections.abc import Hashable
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.transactions.txns import NEVER, JsonValue, to_hashable
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.check.parse_cache import cached_parser
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import FAIL, INFO
+from splitbrain.harness.history.history import Call, History
 
 PUT, DELETE = "put", "delete"
 ABSENT = JsonValue("absent", "nothing")  # the value of an absent key

@@ -9,8 +9,8 @@ from collections.abc import Hashable
 
 from splitbrain.checkers.transactions.txns import to_hashable
 from splitbrain.checkers.watch.streams import ABSENT, NULL, Event, ProgressMark, Stream, Write, read_writes_and_streams
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 
 def verify_witness(history: History, anomaly: Anomaly) -> bool:
@@ -104,7 +104,9 @@ def _previous_values(anomaly: Anomaly, name: tuple[int, Hashable], writes: list[
     values: list[Hashable] = [ABSENT] if by is None else []
     values += [w.changes[key][1] for w in writes if w.call == by and w.revision == previous_revision and key in w.changes]
     values += [
-        w.changes[key][1] for w in writes if w.call == by and key in w.changes and _is_sole_explanation(by, previous_revision, key, writes, streams)
+        w.changes[key][1]
+        for w in writes
+        if w.call == by and key in w.changes and _is_sole_explanation(by, previous_revision, key, writes, streams)
     ]
     values += [e.value for s in streams if s.call == by for e in s.events if (e.revision, e.key) == (previous_revision, key)]
     return values if previous_revision < revision else []
@@ -132,5 +134,7 @@ def _is_phantom(event: Event, stream: Stream, writes: list[Write], streams: list
     } - acknowledged
     candidates = [w for w in writes if w.revision is None and w.changes.get(event.key) == change and w.call < stream.ret]
     all_revisions = {e.revision for s in streams for e in s.events}
-    shown |= {r for r in all_revisions - acknowledged if any(_is_sole_explanation(w.call, r, event.key, writes, streams) for w in candidates)}
+    shown |= {
+        r for r in all_revisions - acknowledged if any(_is_sole_explanation(w.call, r, event.key, writes, streams) for w in candidates)
+    }
     return min(begun) > stream.ret if begun else len(shown) > len(candidates)

@@ -15,8 +15,9 @@ The verdict is unknown if nothing was read, or if a value that was read has seve
 rules out its level and all stronger ones. A cycle that needs session order gets the suffix -process and does not rule out models without
 sessions.
 
-reading.py finds the write that each read saw, graph.py the edges that a level forces, causes.py causal predecessors, cycle.py the shortest
-cycle, and levels.py the violated level. story.py explains it, witness.py verifies a witness, and checker.py gives the verdict.
+reads_from.py finds the write that each read saw, graph.py the edges that a level forces, causes.py causal predecessors, cycle.py the
+shortest cycle, and levels.py the violated level. explanation.py explains it, verifier.py verifies a witness, and checker.py gives the
+verdict.
 
 Source: Biswas & Enea, OOPSLA 2019; Møldrup & Pavlogiannis, AWDIT, PLDI 2025. The treatment of unknown outcomes is our own.
 """
@@ -25,4 +26,4 @@ from __future__ import annotations
 
 from splitbrain.checkers import lazy_getattr
 
-__getattr__ = lazy_getattr(__name__, WeakIsolation="checker", verify_witness="witness")
+__getattr__ = lazy_getattr(__name__, WeakIsolation="checker", verify_witness="verifier")

@@ -1,6 +1,6 @@
 """Find the write that each read saw, and the unexplained reads, for a large history of sessions in arrays.
 
-This is the fast path's version of reading.py: the same rules, at half a second for a million transactions (kernels.py). The few "odd"
+This is the fast path's version of reads_from.py: the same rules, at half a second for a million transactions (kernels.py). The few "odd"
 reads, which do not have exactly one writer, are handled one by one in Python.
 """
 
@@ -11,12 +11,21 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from splitbrain.checkers.transactions.txns import READ, WRITE, Mop, Txn
-from splitbrain.checkers.weak_isolation.levels import MAX_SHOWN
 from splitbrain.checkers.weak_isolation.base_order import BaseOrder
-from splitbrain.checkers.weak_isolation.reads_from import ABORTED, FUTURE, GARBAGE, INTERMEDIATE, INTERNAL, Finding, ReadsFrom, AmbiguousRead
+from splitbrain.checkers.weak_isolation.levels import MAX_SHOWN
+from splitbrain.checkers.weak_isolation.reads_from import (
+    ABORTED,
+    FUTURE,
+    GARBAGE,
+    INTERMEDIATE,
+    INTERNAL,
+    AmbiguousRead,
+    Finding,
+    ReadsFrom,
+)
 from splitbrain.harness.compiled.parallel import run_both, run_in_parts
-from splitbrain.harness.history.arrays.session_columns import SessionColumns
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.history.arrays.session_columns import SessionColumns
 
 if TYPE_CHECKING:
     import numpy as np
@@ -65,7 +74,9 @@ class ArrayReadsFrom:
         self.of = np.empty(count, np.int64)
         self.final, self.external, self.wrong = (np.zeros(count, np.bool_) for _ in range(3))
         txns = (columns.ok, columns.start, columns.size)
-        kernels.classify_mops(*txns, columns.write, self.key, keys, columns.value, columns.null, self.of, self.final, self.external, self.wrong)
+        kernels.classify_mops(
+            *txns, columns.write, self.key, keys, columns.value, columns.null, self.of, self.final, self.external, self.wrong
+        )
         (table, twice), (start, op, w_start, w_key) = run_both(self._index_writes, self._by_transaction, count)
         writer, found = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, twice)
         run_in_parts(lambda begin, end: kernels.resolve_writers(op[begin:end], *found, writer[begin:end]), len(op))

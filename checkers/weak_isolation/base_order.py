@@ -1,6 +1,6 @@
 """The base order: the part of the commit order that is known before any axiom is applied.
 
-It consists of session order, reads-from (reading.py) and the first transaction. causes.py computes reachability in it, and graph.py adds
+It consists of session order, reads-from (reads_from.py) and the first transaction. causes.py computes reachability in it, and graph.py adds
 the edges that a level forces.
 """
 

@@ -13,17 +13,23 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from splitbrain.checkers.models import implied, model_named, ruled_out, load_model_table
+from splitbrain.checkers.models import implied, load_model_table, model_named, ruled_out
 from splitbrain.checkers.transactions.initial_value import InitialValueOption
-from splitbrain.checkers.transactions.txns import Txn, read_register_txns, format_value
+from splitbrain.checkers.transactions.txns import Txn, format_value, read_register_txns
+from splitbrain.checkers.weak_isolation.explanation import (
+    LEVEL_NAMES,
+    explain_cycle,
+    explain_finding,
+    violated_level_names,
+    weakest_ruled_out,
+)
 from splitbrain.checkers.weak_isolation.graph import Level
 from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, LevelResult, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, AmbiguousRead
-from splitbrain.checkers.weak_isolation.explanation import LEVEL_NAMES, violated_level_names, explain_cycle, explain_finding, weakest_ruled_out
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.core.verdict import Anomaly, Valid, Verdict
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.history.history import History
 
 SEVERITY = (*FINDING_TYPES, *(type_ + suffix for type_ in CYCLE_TYPE_BY_LEVEL.values() for suffix in ("", "-process")))
 

@@ -12,9 +12,9 @@ from collections.abc import Hashable, Iterator, Sequence
 from itertools import combinations
 
 from splitbrain.checkers.transactions.components import cyclic_components
+from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, SESSION, WR, BaseOrder, EdgeReason, Edges
 from splitbrain.checkers.weak_isolation.causes import reaching_bits
 from splitbrain.checkers.weak_isolation.graph import Level
-from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, SESSION, WR, Edges, BaseOrder, EdgeReason
 from splitbrain.checkers.weak_isolation.reads_from import INITIAL
 
 MAX_EXHAUSTIVE_SIZE, MAX_STARTS = 200, 16

@@ -1,6 +1,6 @@
 """Explain violations of the weak levels: name the transactions, give a sentence for each edge, and end with the contradiction.
 
-Each edge names the reads that force it, so witness.py can verify it against the history.
+Each edge names the reads that force it, so verifier.py can verify it against the history.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from typing import Any, NamedTuple
 
 from splitbrain.checkers.models import weakest
 from splitbrain.checkers.transactions.formatting import build_anomaly, format_txn
-from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Mop, Txn, to_json_value, format_value
+from splitbrain.checkers.transactions.txns import UNSEEN, WRITE, Mop, Txn, format_value, to_json_value
+from splitbrain.checkers.weak_isolation.base_order import FIRST, NO_READ, SESSION, WR, BaseOrder, EdgeReason
 from splitbrain.checkers.weak_isolation.causes import find_causal_path
 from splitbrain.checkers.weak_isolation.cycle import Step
 from splitbrain.checkers.weak_isolation.graph import Level
-from splitbrain.checkers.weak_isolation.base_order import FIRST, NO_READ, SESSION, WR, BaseOrder, EdgeReason
 from splitbrain.checkers.weak_isolation.reads_from import ABORTED, FUTURE, GARBAGE, INITIAL, INTERMEDIATE, Finding
 from splitbrain.harness.core.verdict import Anomaly
 
@@ -85,7 +85,9 @@ def explain_cycle(type_: str, level: Level, steps: Sequence[Step], order: BaseOr
     edges = [_build_witness_edge(txn_names, level, *step) for step in steps]
     first = txn_names.name(steps[0][0])
     text = "; ".join(edge["why"] for edge in edges)
-    return _build_level_anomaly(type_, level, f"{text}: so {first} comes before itself, a contradiction.", txn_names, {"edges": edges}, by_sessions)
+    return _build_level_anomaly(
+        type_, level, f"{text}: so {first} comes before itself, a contradiction.", txn_names, {"edges": edges}, by_sessions
+    )
 
 
 def _build_witness_edge(txn_names: _TxnNames, level: Level, source: int, target: int, why: EdgeReason) -> dict[str, Any]:
@@ -129,7 +131,9 @@ def _explain_path(txn_names: _TxnNames, route: Sequence[int]) -> str:
             sentences.append(f"process {txn_names.order.reading.txns[source].process} executed {one} before {other}")
         else:
             read = next(read for read in txn_names.order.reading.reads[target] if read.writer == source)
-            sentences.append(f"{other} read {_format_register(txn_names.mop(target, read.at).value)} in {format_value(read.key)} from {one}")
+            sentences.append(
+                f"{other} read {_format_register(txn_names.mop(target, read.at).value)} in {format_value(read.key)} from {one}"
+            )
     return ", ".join(sentences)
 
 
@@ -147,11 +151,17 @@ def explain_finding(finding: Finding, order: BaseOrder, by_sessions: bool) -> An
     elif finding.type == ABORTED:
         what = f"T1 failed and so never wrote {value} to {key}, yet {reader} read it"
     elif finding.type == INTERMEDIATE:
-        what = f"{reader} read {value} in {key}, after which T1 still wrote {_format_register(_last_write(order.reading.txns, finding, mop))} to it"
+        what = (
+            f"{reader} read {value} in {key}, after which T1 still wrote "
+            f"{_format_register(_last_write(order.reading.txns, finding, mop))} to it"
+        )
     elif finding.type == FUTURE:
         what = f"{reader} read {value} in {key} before it wrote it"
     else:
-        what = f"{reader} wrote {_format_register(finding.own)} to {key} and then read {value}, though no other transaction may write in between"
+        what = (
+            f"{reader} wrote {_format_register(finding.own)} to {key} and then read {value}, though no other transaction may "
+            "write in between"
+        )
     witness = {"edges": [], "key": to_json_value(mop.key), "value": _mop_to_json(mop), "reader": reader, "at": finding.at}
     return _build_level_anomaly(finding.type, Level.READ_COMMITTED, f"{what}: a contradiction.", txn_names, witness, by_sessions)
 

@@ -1,7 +1,7 @@
 """The fast path: decide each level for a large history of sessions on arrays, with compiled code.
 
 A million transactions take a few seconds here, and minutes in plain Python. kernels.py and edge_kernels.py implement the rules of
-reading.py, graph.py and causes.py. This module only determines which levels are violated and by which transactions. The plain rules then
+reads_from.py, graph.py and causes.py. This module only determines which levels are violated and by which transactions. The plain rules then
 find the shortest cycle among those few and explain it.
 
 Whether causal consistency is also violated without session order is checked only if that takes at most MAX_BITSET_WORDS. Otherwise the
@@ -14,15 +14,15 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.checkers.transactions.array_graph import label_components
+from splitbrain.checkers.weak_isolation.array_reads_from import ArrayReadsFrom
+from splitbrain.checkers.weak_isolation.base_order import BaseOrder
 from splitbrain.checkers.weak_isolation.cycle import MAX_STARTS, find_cyclic_parts, find_shortest_cycle
 from splitbrain.checkers.weak_isolation.graph import Level, required_edges
-from splitbrain.checkers.weak_isolation.levels import MAX_SHOWN, CYCLE_TYPE_BY_LEVEL, Cycles, LevelResult
-from splitbrain.checkers.weak_isolation.base_order import BaseOrder
+from splitbrain.checkers.weak_isolation.levels import CYCLE_TYPE_BY_LEVEL, MAX_SHOWN, Cycles, LevelResult
 from splitbrain.checkers.weak_isolation.reads_from import INITIAL, ReadsFrom
-from splitbrain.checkers.weak_isolation.array_reads_from import ArrayReadsFrom
 from splitbrain.harness.compiled.parallel import run_both, run_in_parts
+from splitbrain.harness.history.arrays.session_columns import SessionColumns, get_session_columns, read_awdit, read_cobra, read_plume
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.session_columns import SessionColumns, read_awdit, read_cobra, read_plume, get_session_columns
 
 if TYPE_CHECKING:
     import numpy as np
@@ -203,9 +203,13 @@ class _Analysis:
         by_read = (reads.start, reads.key, reads.writer)
         if sessions and self.n * len(session_order.session_end) <= MAX_CLOCK_ENTRIES:
             clock = np.zeros((self.n, len(session_order.session_end)), np.int32)
-            kernels.fill_vector_clocks(self.line, session_order.chain, session_order.place, session_order.before, reads.start, reads.writer, clock)
+            kernels.fill_vector_clocks(
+                self.line, session_order.chain, session_order.place, session_order.before, reads.start, reads.writer, clock
+            )
             return np.asarray(
-                kernels.causal_edges_by_clocks(session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock)
+                kernels.causal_edges_by_clocks(
+                    session_order.chain, session_order.place, session_order.session_end, *by_read, k_start, k_writer, clock
+                )
             )
         if sessions and self.wanted < Level.CAUSAL:
             raise _TooExpensiveError
@@ -217,7 +221,9 @@ class _Analysis:
                 raise _TooExpensiveError
             return np.empty((0, 4), np.int32)
         by_write = (reads.w_start, reads.w_key)
-        return np.asarray(kernels.causal_edges_by_bitsets(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans))
+        return np.asarray(
+            kernels.causal_edges_by_bitsets(self.line, rank, session_order.before, sessions, *by_read, *by_write, batch, spans)
+        )
 
     def _rank(self) -> Ints:
         import numpy as np
@@ -291,7 +297,9 @@ class _Analysis:
         from splitbrain.checkers.weak_isolation import edge_kernels as kernels
 
         source, target = self._graph(edges, sessions)
-        label, steps = run_both(lambda: label_components(self.n + 1, source, target), lambda: kernels.build_adjacency(self.n + 1, source, target), self.n)
+        label, steps = run_both(
+            lambda: label_components(self.n + 1, source, target), lambda: kernels.build_adjacency(self.n + 1, source, target), self.n
+        )
         sizes = np.bincount(label)
         cyclic, first = np.unique(label[sizes[label] > 1], return_index=True)
         chosen = cyclic[np.lexsort((first, sizes[cyclic]))][:MAX_SHOWN].tolist()

@@ -27,8 +27,8 @@ from itertools import pairwise
 from typing import Any
 
 from splitbrain.checkers.transactions.txns import Txn
+from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, BaseOrder, EdgeReason, Edges
 from splitbrain.checkers.weak_isolation.causes import find_latest_causes
-from splitbrain.checkers.weak_isolation.base_order import FIRST, FORCED, Edges, BaseOrder, EdgeReason
 from splitbrain.checkers.weak_isolation.reads_from import INITIAL, Read
 from splitbrain.harness.core.op import OK
 

@@ -1,4 +1,4 @@
-"""Kernels for resolved.py that find the write that each read saw, by the rules of reading.py.
+"""Kernels for array_reads_from.py that find the write that each read saw, by the rules of reads_from.py.
 
 A million transactions have some millions of reads, which take half a minute in plain Python and half a second compiled. Transactions are
 numbered session by session, and all are ok or failed.

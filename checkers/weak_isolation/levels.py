@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from typing import Any, NamedTuple
 
 from splitbrain.checkers.transactions.txns import Txn
+from splitbrain.checkers.weak_isolation.base_order import BaseOrder
 from splitbrain.checkers.weak_isolation.causes import sort_topologically
 from splitbrain.checkers.weak_isolation.cycle import Step, find_cyclic_parts, find_shortest_cycle
 from splitbrain.checkers.weak_isolation.graph import Level, required_edges
-from splitbrain.checkers.weak_isolation.base_order import BaseOrder
-from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, Finding, ReadsFrom, AmbiguousRead
+from splitbrain.checkers.weak_isolation.reads_from import FINDING_TYPES, INITIAL, AmbiguousRead, Finding, ReadsFrom
 from splitbrain.harness.core.op import FAIL, INFO, OK
 
 MAX_SHOWN = 8

@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.checkers.transactions.txns import select_mops_op
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 
 _START = "the initial state"
 _LEVEL_BY_TYPE = {"G1c": 0, "non-monotonic-read": 1, "fractured-read": 2, "causality-violation": 3}

@@ -15,12 +15,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.check.protocol import Checker, Otherwise
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import Case, CheckRequest, is_builtin_check
 from splitbrain.harness.check.intervals import fault_intervals
+from splitbrain.harness.check.protocol import Checker, Otherwise
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 TIMEOUT_S = 30.0  # time limit for these extra checks
@@ -46,7 +46,10 @@ def annotate_assumptions(case: Case, question: CheckRequest, verdicts: dict[str,
         if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
             continue
         pure = is_builtin_check(checker, spec, question)
-        for job in (partial(_try_alternatives, case, spec, question, make, verdict), partial(_list_untried_alternatives, case, checker, question, verdict)):
+        for job in (
+            partial(_try_alternatives, case, spec, question, make, verdict),
+            partial(_list_untried_alternatives, case, checker, question, verdict),
+        ):
             found = run_jobs([Job(spec.name, job, pure)], min(budget.timeout_s, TIMEOUT_S), budget.memory_mb)[spec.name]
             if "rests_on" in found.facts:
                 for anomaly, explanations in zip(verdict.anomalies, found.facts["rests_on"], strict=True):
@@ -70,10 +73,16 @@ def _try_alternatives(case: Case, spec: CheckerSpec, question: CheckRequest, mak
 
     The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
     """
-    trials = [trial for trial in _iter_trials(case, spec, question, make, Trial((), verdict)) if _find_first_violation(trial.verdict) >= _find_first_violation(verdict)]
+    trials = [
+        trial
+        for trial in _iter_trials(case, spec, question, make, Trial((), verdict))
+        if _find_first_violation(trial.verdict) >= _find_first_violation(verdict)
+    ]
     rests_on = []
     for anomaly in verdict.anomalies:
-        gone = [trial for trial in trials if _count_findings(trial.verdict) <= _count_findings(verdict) and _is_gone(anomaly, trial.verdict)]
+        gone = [
+            trial for trial in trials if _count_findings(trial.verdict) <= _count_findings(verdict) and _is_gone(anomaly, trial.verdict)
+        ]
         best = min(gone, key=lambda trial: (_count_findings(trial.verdict), len(trial.changed)), default=None)
         rests_on.append([one.says for one in best.changed] if best is not None else [])
     return Verdict(True, facts={"rests_on": rests_on})

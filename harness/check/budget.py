@@ -19,14 +19,14 @@ from typing import NamedTuple, NoReturn
 
 import msgspec
 
-from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.util import memory
+from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.core.verdict import Verdict
 
 MEMORY_POLL_S = 0.2  # interval between checks of free memory
 IN_PROCESS_TIMEOUT_S = 2.0  # for a job that runs without a child, in an expendable process
-expendable = False  # whether this process may die instead of giving a verdict, because another then retries (several.py)
+expendable = False  # whether this process may die instead of giving a verdict, because another then retries (many_files.py)
 
 
 class Job(NamedTuple):

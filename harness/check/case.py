@@ -12,14 +12,14 @@ from types import MappingProxyType
 from typing import Any, NamedTuple, NoReturn
 
 from splitbrain.harness.check.protocol import CheckContext, Model, Phase, known_models
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
-from splitbrain.harness.store.events import read_events
-from splitbrain.harness.store.logs import RunLogs
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
 from splitbrain.harness.core.protocols.target import node_names
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.registry import ALLOW_CODE, collect_declarations, describe_code, find, is_registered, split_file
+from splitbrain.harness.history.history import History
+from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.logs import RunLogs
 
 ALL_MODELS_HINT = "`splitbrain list models` shows all; your own: --as FILE.py:Class"
 MAX_NODES = 100  # a node has a fixed address in a network of 254
@@ -76,8 +76,8 @@ def read_case(path: Path, question: CheckRequest) -> Case:
 
 
 def _read_file_case(path: Path, question: CheckRequest) -> Case:
+    from splitbrain.harness.check.infer import explain_read_only_history, infer_model, normalize_op_names
     from splitbrain.harness.history.read import read_history
-    from splitbrain.harness.check.infer import infer_model, normalize_op_names, explain_read_only_history
 
     history = read_history(path, question.format)
     if ".py" not in question.as_model:  # a user's model has its own names of operations
@@ -140,9 +140,9 @@ def _raise_unknown_model(path: Path, history: History) -> NoReturn:
 
 
 def _read_run_case(folder: Path, question: CheckRequest) -> Case:
-    from splitbrain.harness.store.resolve import make_workload
-    from splitbrain.harness.store.stored_checkers import reject_code_in_options, load_target_checkers
     from splitbrain.harness.store.plan import is_recorded, locate_files, read_plan
+    from splitbrain.harness.store.resolve import make_workload
+    from splitbrain.harness.store.stored_checkers import load_target_checkers, reject_code_in_options
 
     plan = read_plan(folder / "plan.toml", question.allow_code, of_run=True)
     locate_files(plan, folder)
@@ -181,7 +181,9 @@ def _explain_missing_target(target: str) -> str:
 def read_recorded_case(folder: Path) -> Case:
     """Load what a run recorded, without checkers: enough to show a stored verdict. Raise SplitbrainError or OSError."""
     events = read_events(folder / "events.jsonl")
-    return Case(str(folder), _read_run_history(folder), [], build_run_context(False, events, _get_serving_nodes(events), [], ""), complete=False)
+    return Case(
+        str(folder), _read_run_history(folder), [], build_run_context(False, events, _get_serving_nodes(events), [], ""), complete=False
+    )
 
 
 def _read_run_history(folder: Path) -> History:

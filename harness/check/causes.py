@@ -10,10 +10,10 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from functools import cache
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
-from splitbrain.harness.check.intervals import FaultInterval, select_active, fault_intervals, get_affected_nodes
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, get_affected_nodes, select_active
 from splitbrain.harness.core.registry import find, is_registered
 from splitbrain.harness.core.verdict import ROLE, SERVING, Downtime
+from splitbrain.harness.history.history import History
 
 KILLING_EFFECTS = frozenset({"process", "version", "membership", "disk:power"})  # values of a fault's `effect`
 DATA_LOSS_EFFECTS = KILLING_EFFECTS | {"disk:damage", "disk:full", "disk:eio", "command"}  # data only in memory is lost with the process
@@ -53,8 +53,12 @@ class RunFaults:
             loses = _get_effect(fault) in DATA_LOSS_EFFECTS
             return 0 if fault.invoked in by else 1 if loses and near else 2 if near else 3 if loses else 4
 
-        ranked = sorted(((rank(fault), fault) for fault in select_active(self.intervals, first, last)), key=lambda pair: (pair[0], pair[1].first))
-        return RankedFaults([fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], down)
+        ranked = sorted(
+            ((rank(fault), fault) for fault in select_active(self.intervals, first, last)), key=lambda pair: (pair[0], pair[1].first)
+        )
+        return RankedFaults(
+            [fault for priority, fault in ranked if priority < 4], [fault for priority, fault in ranked if priority == 4], down
+        )
 
 
 def find_downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str], serving: Collection[str] = ()) -> list[Downtime]:

@@ -11,26 +11,26 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.check.protocol import CheckContext, Checker
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
-from splitbrain.harness.history.history import History
+from splitbrain.harness.check.assumptions import annotate_assumptions
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import STATS, Case, CheckRequest, is_builtin_check, read_case
-from splitbrain.harness.check.assumptions import annotate_assumptions
-from splitbrain.harness.check.failed_writes import annotate_failed_writes
-from splitbrain.harness.check.run_failures import note_failures
 from splitbrain.harness.check.circumstances import annotate_causes
+from splitbrain.harness.check.failed_writes import annotate_failed_writes
 from splitbrain.harness.check.known_findings import match_known_finding, summarize_settings
-from splitbrain.harness.check.overlap_note import note_missing_overlap
-from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
-from splitbrain.harness.check.run_facts import ERROR_FILE, add_run_facts
 from splitbrain.harness.check.observed import has_observations
+from splitbrain.harness.check.overlap_note import note_missing_overlap
+from splitbrain.harness.check.protocol import CheckContext, Checker
+from splitbrain.harness.check.run_facts import ERROR_FILE, add_run_facts
+from splitbrain.harness.check.run_failures import note_failures
+from splitbrain.harness.check.user_checkers import add_user_reports, add_user_rules
 from splitbrain.harness.check.verify import check_and_verify
+from splitbrain.harness.core.errors import SplitbrainError, UsageError, summarize_error
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.node_labels import read_node_labels
-from splitbrain.harness.store.plan import read_plan
-from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, make_error_results, combine_verdicts
 from splitbrain.harness.core.verdict import Verdict, worst_verdict
+from splitbrain.harness.history.history import History
+from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results, combine_verdicts, make_error_results
 
 MAX_SMALL_HISTORY_LINES = 10_000
 INFORM_LIMIT_S = 20.0  # checkers that only add statistics must not delay the verdict
@@ -60,9 +60,15 @@ def check_case(case: Case, question: CheckRequest) -> Results:
     jobs: dict[bool, list[Job]] = {False: [], True: []}  # by whether they only inform
     for spec in case.specs:
         checker = checkers[spec.name] = make_checker(spec, question)
-        jobs[spec.informs].append(Job(spec.name, partial(check_and_verify, checker, history, context), is_builtin_check(checker, spec, question)))
+        jobs[spec.informs].append(
+            Job(spec.name, partial(check_and_verify, checker, history, context), is_builtin_check(checker, spec, question))
+        )
     # counting a few ops needs no budget, and takes less time than starting a process
-    counted = {job.name: job.judge() for job in jobs[False] if job.name == STATS.name and len(history) <= MAX_SMALL_HISTORY_LINES and not context.is_run}
+    counted = {
+        job.name: job.judge()
+        for job in jobs[False]
+        if job.name == STATS.name and len(history) <= MAX_SMALL_HISTORY_LINES and not context.is_run
+    }
     verdicts = run_jobs([job for job in jobs[False] if job.name not in counted], *question.budget) | counted
     _downgrade_if_nothing_observed(case, question, verdicts)
     notes = list(history.notes)

@@ -12,15 +12,15 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.causes import RunFaults
 from splitbrain.harness.check.final_state import ON_NO_NODE
-from splitbrain.harness.check.intervals import FaultInterval, select_active, get_affected_nodes, format_fault_phrase
+from splitbrain.harness.check.intervals import FaultInterval, format_fault_phrase, get_affected_nodes, select_active
 from splitbrain.harness.check.log_evidence import select_relevant_lines
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.verdict import Anomaly, Example, Happened, Loss, Shrank, Wrote
+from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Anomaly, Example, Happened, Loss, Shrank, Wrote
 
 MAX_SHOWN = 4  # faults, and log lines, named for one moment
 MAX_MERGED_SHRINKS = 3  # up to this many times at which nodes lost entries are treated as one span
@@ -95,13 +95,17 @@ def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRe
             if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
                 seen = round(event["time"] / 1e9, 1)
                 primary_changes.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
-                primary_changes[-1]["held"] = _get_entry_counts(run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0))
+                primary_changes[-1]["held"] = _get_entry_counts(
+                    run.held, {*event["before"], *event["primaries"]}, seen - event.get("unseen_s", 0)
+                )
             since = round(event["time"] / 1e9, 1)
     kinds = sorted({fault.kind for fault in (*around.matter, *around.others)})
     faults = around.matter or around.others
     shown, others = [_format_fault(fault, run.events) for fault in faults[:MAX_SHOWN]], len(faults[MAX_SHOWN:])
     earlier = "" if faults else _describe_last_fault(last, run)
-    return Happened(around.all_down, shown, others, kinds, primary_changes, _select_log_lines(begin, end, nodes, around.matter, run), earlier)
+    return Happened(
+        around.all_down, shown, others, kinds, primary_changes, _select_log_lines(begin, end, nodes, around.matter, run), earlier
+    )
 
 
 def _describe_last_fault(position: int, run: RunRecord) -> str:
@@ -169,14 +173,20 @@ def _list_faults_throughout(first: int, last: int, loss: Loss, run: RunRecord) -
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
     lasting = [fault for fault in run.faults.intervals if fault.in_place and not fault.over]
     return [
-        _format_fault(fault, run.events) for fault in lasting if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
+        _format_fault(fault, run.events)
+        for fault in lasting
+        if fault.certain[0] <= begin and (fault.certain[1] is None or fault.certain[1] >= end)
     ]
 
 
 def _list_faults_at_onset(first: int, loss: Loss, run: RunRecord) -> list[str]:
     """Describe the faults that began just before the first lost write. For only a few items that may be chance."""
     at = run.faults.history.ops[first].time
-    begun = [fault for fault in run.faults.intervals if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= at - fault.start <= ONSET_WINDOW_NS]
+    begun = [
+        fault
+        for fault in run.faults.intervals
+        if loss.count >= MIN_LOSSES_FOR_ONSET and fault.in_place and 0 <= at - fault.start <= ONSET_WINDOW_NS
+    ]
     return [_format_fault(fault, run.events) for fault in begun]
 
 

@@ -13,11 +13,11 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair
-from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
-from splitbrain.harness.core.verdict import Anomaly
 
 WRITES = frozenset({"write", "put", "add", "append", "enqueue", "push", "insert", "send", "broadcast", "w"})
 UNWRITTEN_TYPES = frozenset({"unwritten-value", "future-read", "fresh", "garbage-read", "phantom-element", "G1a", "dirty-update"})
@@ -142,7 +142,9 @@ def _iter_read(op: Op) -> Iterator[Written]:
     """Yield the (key, value) pairs that a completion observed, including the elements of lists."""
     if op.type != OK or op.f in WRITES:
         return
-    found = [(_to_json(key), value) for f, key, value in op.value if f not in WRITES] if _is_txn(op.value) else _list_interpretations(op.value)
+    found = (
+        [(_to_json(key), value) for f, key, value in op.value if f not in WRITES] if _is_txn(op.value) else _list_interpretations(op.value)
+    )
     for key, value in found:
         if op.f == "cas" and is_pair(value):
             yield key, _to_json(value[0])

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from splitbrain.harness.core.registry import collect_declarations
-from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.core.util.formatting import format_percent
+from splitbrain.harness.core.verdict import AtEnd
 
 ON_NO_NODE, ON_SOME_NODES = "on-no-node", "on-some-nodes"  # kinds of `lost-write`
 
@@ -102,7 +102,10 @@ def _describe_partly_missing(counts: AtEnd, limit_s: float | None) -> str:
 def _describe_late(counts: AtEnd) -> str:
     of = f" of {counts.reads:,}" if counts.reads else ""
     part = f" ({format_percent(counts.late_reads, counts.reads)})" if counts.reads >= 100 else ""
-    reads = f"{counts.late_reads:,}{of} read{'s' if counts.late_reads > 1 or of else ''}{part} {'was' if counts.late_reads == 1 else 'were'} out of date"
+    reads = (
+        f"{counts.late_reads:,}{of} read{'s' if counts.late_reads > 1 or of else ''}{part} "
+        f"{'was' if counts.late_reads == 1 else 'were'} out of date"
+    )
     return reads if counts.late_s is None else f"{reads}, by {'' if counts.late_reads == 1 else 'up to '}{format_age(counts.late_s)}"
 
 

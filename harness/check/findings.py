@@ -11,8 +11,8 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.check.key_facts import Facts
+from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.registry import find
 
 RISKY, SAFE = SIDES = ("risky", "safe")

@@ -10,12 +10,12 @@ from collections.abc import Collection
 from typing import Any
 
 from splitbrain.harness.check.protocol import known_models
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.keys import strip_key
-from splitbrain.harness.history.jepsen.maelstrom import translate_ops
-from splitbrain.harness.history.seen import SAMPLE_OPS, Seen, is_read_txn
-from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.jepsen.maelstrom import translate_ops
+from splitbrain.harness.history.keys import strip_key
+from splitbrain.harness.history.seen import SAMPLE_OPS, Seen, is_read_txn
 
 READ_NAMES = frozenset({"read", "get"})
 COMMON_NAMES = frozenset({"read", "write", "cas", "get", "put", "append", "txn", "remove"})  # shared by objects and databases of every kind
@@ -81,7 +81,11 @@ def explain_read_only_history(history: History, model: str) -> str:
     compared = model in (models := known_models()) and models[model].reads_alone
     if compared or history.by_sessions or "model" in history.header or not all(map(_is_read_only, history.ops[:100])):
         return ""
-    if not (_columns_have_only_reads(history) if history.columns is not None or history.txns is not None else all(map(_is_read_only, history.ops))):
+    if not (
+        _columns_have_only_reads(history)
+        if history.columns is not None or history.txns is not None
+        else all(map(_is_read_only, history.ops))
+    ):
         return ""
     found = next((op for op in history.ops if op.is_client and op.type == "ok" and _has_data(op.value)), None)
     if found is None:

@@ -11,8 +11,8 @@ from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.op import INFO, OK
+from splitbrain.harness.history.history import Call, History
 
 DISPLAY_NAMES = {"clients": "broken connection"}  # for faults whose name does not fit into a phrase
 

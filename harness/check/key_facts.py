@@ -12,12 +12,12 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.core.verdict import AtEnd
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.core.verdict import AtEnd
 
 Share = Annotated[float, msgspec.Meta(ge=0, le=1)]
 LOCATION_DESCRIPTIONS = {

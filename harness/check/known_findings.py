@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.verdict import Known
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Known
 
 if TYPE_CHECKING:
     from splitbrain.harness.check.findings import Finding

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.store.logs import LogLine
 from splitbrain.harness.core.verdict import Wrote
+from splitbrain.harness.store.logs import LogLine
 
 MAX_QUOTE_LENGTH = 85
 _DATA = r"(?:data|entries|messages|transactions|records|writes|changes|commits|oplog|wal|log|journal)"
@@ -79,7 +79,10 @@ def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], most
 
 def _match_patterns(text: str) -> PatternMatch | None:
     matches = (
-        PatternMatch(kind, at, match.start()) for kind, each in enumerate(EVENT_PATTERNS) for at, words in enumerate(each) if (match := words.search(text))
+        PatternMatch(kind, at, match.start())
+        for kind, each in enumerate(EVENT_PATTERNS)
+        for at, words in enumerate(each)
+        if (match := words.search(text))
     )
     return next(matches, None)
 

@@ -12,8 +12,8 @@ from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Mapping
 from typing import NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.verdict import Loss
+from splitbrain.harness.history.history import History
 
 
 class ReadResult(NamedTuple):

@@ -18,11 +18,11 @@ from typing import IO, NoReturn
 
 import msgspec
 
-from splitbrain.harness.core.util.child_process import exit_with_parent
-from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.check import budget
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.compiled.parallel import count_cores
+from splitbrain.harness.core.util.child_process import exit_with_parent
 from splitbrain.harness.store.results import Results
 
 MIN_PATHS, MAX_FILE_BYTES = 8, 4_000_000  # a large file uses several cores by itself

@@ -11,10 +11,10 @@ from functools import cache
 from typing import Any
 
 from splitbrain.harness.check.protocol import known_models
+from splitbrain.harness.core.op import FAIL, OK, Op
+from splitbrain.harness.history.arrays.session_columns import get_session_columns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_named_key, is_pair
-from splitbrain.harness.history.arrays.session_columns import get_session_columns
-from splitbrain.harness.core.op import FAIL, OK, Op
 
 READS = frozenset({"read", "r", "get"})  # other names of reads: Model.reads
 FIRST_BATCH_OPS = 1024  # usually enough; later batches double in size

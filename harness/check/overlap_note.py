@@ -5,8 +5,8 @@ Such a history cannot show a race. A file declares no conditions, so this change
 
 from __future__ import annotations
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE
+from splitbrain.harness.history.history import History
 
 SAMPLE_LINES = 2000
 

@@ -13,10 +13,10 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 import msgspec
 
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.seen import Seen
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.seen import Seen
 
 
 class Otherwise(NamedTuple):

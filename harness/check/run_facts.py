@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.run_failures import CRASHED, HOOK_FAILED
-from splitbrain.harness.store.results import Results
 from splitbrain.harness.core.verdict import Primaries
+from splitbrain.harness.store.results import Results
 
 Events = Sequence[Mapping[str, Any]]
 ERROR_FILE, MAX_ERROR_BYTES = "error.txt", 400  # holds the error that ended a run; how much of it is quoted

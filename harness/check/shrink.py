@@ -15,15 +15,15 @@ from collections.abc import Callable, Collection, Iterable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.check.case import Case, CheckRequest
 from splitbrain.harness.check.checking import make_checker
 from splitbrain.harness.check.verify import check_and_verify
-from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.util.formatting import format_count, format_times
+from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 SHRINK_TIMEOUT_S = 120.0  # a slow checker may have to run thousands of times
 ShowsAnomaly = Callable[[History], bool]
@@ -64,7 +64,11 @@ class Shrunk(NamedTuple):
 
 
 def shrink(
-    case: Case, anomaly: Anomaly, question: CheckRequest, tell: Callable[[str], None] = lambda line: None, patience_s: float = SHRINK_TIMEOUT_S
+    case: Case,
+    anomaly: Anomaly,
+    question: CheckRequest,
+    tell: Callable[[str], None] = lambda line: None,
+    patience_s: float = SHRINK_TIMEOUT_S,
 ) -> Shrunk:
     """Return a minimal history with an anomaly of this type, or the smallest one found within `patience_s`.
 
@@ -85,7 +89,10 @@ def shrink(
             parts = divide(history, fine)
             kept = _minimize(parts, history, at if not fine else None, test, deadline)
             history = parts.of(kept)
-            tell(f"{format_count(history.operations, 'operation remains', 'operations remain')}, the checker was asked {format_times(test.checks)}")
+            tell(
+                f"{format_count(history.operations, 'operation remains', 'operations remain')}, the checker was asked "
+                f"{format_times(test.checks)}"
+            )
             assert test(history), "the same history gets the same verdict"
             at = _get_quoted_ops(test, anomaly)
         assert test.verdict is not None

@@ -11,10 +11,10 @@ import sys
 from collections.abc import Mapping
 
 from splitbrain.harness.check.protocol import Checker
-from splitbrain.harness.core.registry import collect_declarations, is_registered
-from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.registry import collect_declarations, is_registered
+from splitbrain.harness.core.verdict import Verdict
+from splitbrain.harness.store.results import Results
 
 
 def add_user_rules(results: Results, checkers: Mapping[str, Checker], verdicts: Mapping[str, Verdict], *, asked: bool) -> None:

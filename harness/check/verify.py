@@ -16,11 +16,11 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
 
+from splitbrain.harness.check.parse_cache import ParseCache, use_parse_cache
 from splitbrain.harness.check.protocol import CheckContext, Checker
 from splitbrain.harness.core.errors import TooManyOrders, summarize_error
-from splitbrain.harness.history.history import History
-from splitbrain.harness.check.parse_cache import ParseCache, use_parse_cache
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
 
 Attempts = Iterable[Callable[[], bool]]  # verifications of one witness on ever larger parts of the history; empty if it has no verifier
 BUILTIN_PREFIX = "splitbrain.checkers."

@@ -1,1 +1,1 @@
-"""The command line: turns arguments into a `Plan` to run or a `Question` to check, and results into text and an exit code."""
+"""The command line: turns arguments into a `Plan` to run or a `CheckRequest` to check, and results into text and an exit code."""

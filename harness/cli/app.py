@@ -152,10 +152,17 @@ def look_(
 ) -> int:
     """Show what runs in a compose project or on ssh hosts: systems, roles, possible faults, and the command. Changes nothing."""
     from splitbrain.harness.cli.commands.look_command import look_command
-    from splitbrain.harness.cli.options import parse_key_values, normalize_labels, split_list_option
+    from splitbrain.harness.cli.options import normalize_labels, parse_key_values, split_list_option
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target, compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers), time_limit=time_limit)
+    plan = Plan(
+        target,
+        compose=compose,
+        service=service,
+        label=normalize_labels(label),
+        containers=split_list_option(containers),
+        time_limit=time_limit,
+    )
     plan.ssh_hosts, plan.ssh_user, plan.ssh_key, plan.ssh_jump = split_list_option(ssh_hosts), ssh_user, ssh_key, ssh_jump
     plan.ssh_password, plan.ssh_accept_new = ssh_password, ssh_accept_new
     plan.target_options = parse_key_values(option, "-o")
@@ -179,11 +186,13 @@ def check(
     allow_code: AllowCode = False,
 ) -> int:
     """Judge stored runs or history files of other tools; with several, the worst verdict decides the exit code."""
+    from splitbrain.harness.check.case import Budget, CheckRequest
     from splitbrain.harness.cli.commands.check_command import check_command
     from splitbrain.harness.cli.options import parse_json_options
-    from splitbrain.harness.check.case import Budget, CheckRequest
 
-    question = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code)
+    question = CheckRequest(
+        as_, format, consistency, Budget(timeout, memory), failed_cas, require_faults, parse_json_options(option), allow_code
+    )
     return check_command(paths, question, json, details, junit)
 
 
@@ -206,9 +215,9 @@ def explain(
     allow_code: AllowCode = False,
 ) -> int:
     """Explain an invalid history: each anomaly with a time line, its operations, and the proof of each step."""
+    from splitbrain.harness.check.case import Budget, CheckRequest
     from splitbrain.harness.cli.commands.explain_command import OutputOptions, explain_command
     from splitbrain.harness.cli.options import parse_json_options
-    from splitbrain.harness.check.case import Budget, CheckRequest
 
     question = CheckRequest(as_, format, consistency, Budget(timeout, memory), failed_cas, False, parse_json_options(option), allow_code)
     return explain_command(path, question, OutputOptions(minimize, out, anomaly, most, patience, dot))
@@ -411,7 +420,14 @@ def diff(
     from splitbrain.harness.cli.options import normalize_labels, split_list_option
     from splitbrain.harness.store.plan import Plan
 
-    plan = Plan(target=target, compose=compose, service=service, label=normalize_labels(label), containers=split_list_option(containers), store=store)
+    plan = Plan(
+        target=target,
+        compose=compose,
+        service=service,
+        label=normalize_labels(label),
+        containers=split_list_option(containers),
+        store=store,
+    )
     return diff_command(plan, DiffOptions(addresses, run, option, prefix, for_, watch, json))
 
 

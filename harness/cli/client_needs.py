@@ -9,8 +9,8 @@ import inspect
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import methods
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import methods
 
 
 def format_client_needs(cls: Any) -> list[str]:
@@ -25,7 +25,10 @@ def format_client_needs(cls: Any) -> list[str]:
         other = cls.needs({**defaults, name: value})
         if other is not needs:
             shown = str(value).lower() if isinstance(value, bool | str) else "…"
-            lines += [f"with -w {name}={shown} it needs {other.__name__}: {_describe_capability(other)}", *_format_signatures(other, methods(needs))]
+            lines += [
+                f"with -w {name}={shown} it needs {other.__name__}: {_describe_capability(other)}",
+                *_format_signatures(other, methods(needs)),
+            ]
     return lines
 
 

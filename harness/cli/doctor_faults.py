@@ -14,7 +14,7 @@ def print_faults(console: Any, clusters: Sequence[str]) -> None:
     from rich.markup import escape
     from rich.table import Table
 
-    from splitbrain.harness.cli.diagnostics.probing import probe_clusters, build_support_rows
+    from splitbrain.harness.cli.diagnostics.probing import build_support_rows, probe_clusters
 
     probed = probe_clusters(clusters)
     table = Table(title="faults", title_justify="left", box=None, pad_edge=False, header_style="dim")

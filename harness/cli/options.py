@@ -13,8 +13,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.check.case import Budget, CheckRequest
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, mask_option
 from splitbrain.harness.core.registry import check_consistency
 

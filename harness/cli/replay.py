@@ -15,10 +15,18 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, describe_code, split_file
-from splitbrain.harness.store.plan import PROGRAM_OPTIONS, is_recorded, locate_files, list_code_names, read_plan, map_file_names, find_run_folder
-from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.store.trust import is_in_store_of, is_own_file, find_project
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.store.plan import (
+    PROGRAM_OPTIONS,
+    find_run_folder,
+    is_recorded,
+    list_code_names,
+    locate_files,
+    map_file_names,
+    read_plan,
+)
+from splitbrain.harness.store.toml_file import load_toml
+from splitbrain.harness.store.trust import find_project, is_in_store_of, is_own_file
 
 
 class Replay:

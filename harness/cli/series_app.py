@@ -53,8 +53,8 @@ def track(
     Exit 0: all found, and every control is valid; 1: a finding was missed, or a control is invalid; 2: something has no verdict.
     """
     from splitbrain.harness.cli.commands.track_command import TrackOptions, track_command
-    from splitbrain.harness.experiments.machines import use_scheduler
     from splitbrain.harness.core.registry import find
+    from splitbrain.harness.experiments.machines import use_scheduler
 
     folder = findings or find("findings", "shipped")
     with use_scheduler(scheduler, jobs) as machines:

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.masking import mask_urls
-from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError, Untrusted
+from splitbrain.harness.core.registry import ALLOW_CODE, Untrusted, UntrustedCodeError
+from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.files import read_regular_file
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.util.formatting import escape_lines
 
 NOT_CHECKED = "this is the verdict stored in the folder; it was not checked again"
 
@@ -40,7 +40,9 @@ def use_stored_verdict(folder: Path, question: CheckRequest, refusal: str) -> Re
 
     Return None if there is no stored verdict, or the user asked for a check with other options.
     """
-    if ALLOW_CODE not in refusal or question._replace(budget=CheckRequest().budget, options=dict(question.options)) != CheckRequest(options={}):
+    if ALLOW_CODE not in refusal or question._replace(budget=CheckRequest().budget, options=dict(question.options)) != CheckRequest(
+        options={}
+    ):
         return None
     results = read_results(folder)
     if results is None or results.valid is None:

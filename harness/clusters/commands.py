@@ -83,7 +83,9 @@ def run_local_command(
                 process.wait()
     out, err = (data.decode(errors="replace") for data in output.values())
     return (
-        Completed(TIMEOUT_EXIT_CODE, out, f"{err}no end within {limit_s:g} s") if timed_out else Completed(exit_code(process.returncode), out, err)
+        Completed(TIMEOUT_EXIT_CODE, out, f"{err}no end within {limit_s:g} s")
+        if timed_out
+        else Completed(exit_code(process.returncode), out, err)
     )
 
 

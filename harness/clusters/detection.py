@@ -12,10 +12,10 @@ from typing import NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import list_registered
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
-from splitbrain.harness.core.target_loading import register_option_secrets, load_target_class
+from splitbrain.harness.core.registry import list_registered
+from splitbrain.harness.core.target_loading import load_target_class, register_option_secrets
 
 PROXIES = ("haproxy", "pgbouncer", "pgpool", "odyssey", "pgcat", "proxysql", "maxscale", "mysqlrouter", "nutcracker", "envoy")
 

@@ -25,10 +25,10 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.core.util.install import install_hint
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.target import Recipe, Wheel
+from splitbrain.harness.core.util.install import install_hint
 
 FETCH_LIMIT_S = 600.0  # long, for slow mirrors, since it is not part of a run
 PROGRAM_FOLDERS = ("usr/bin", "usr/sbin", "bin", "sbin")  # of an unpacked package
@@ -254,7 +254,8 @@ def _unpack_python(packages: Sequence[str], version: str, destination: Path) -> 
     result = _run([sys.executable, "-m", "pip", "install", *platform_options, *options, "--target", str(destination), "--", *packages])
     if result.code:
         raise SetupError(
-            f"the Python packages {', '.join(packages)} cannot be fetched for Python {version}: {_last_error_line(result.err or result.out)}",
+            f"the Python packages {', '.join(packages)} cannot be fetched for Python {version}: "
+            f"{_last_error_line(result.err or result.out)}",
             "Nothing was started",
             install_hint("pip")
             if "No module named pip" in result.err

@@ -20,11 +20,11 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import IO
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.local.sandbox import CLONE_NEWNET, call_libc, die_with_parent, libc
 from splitbrain.harness.core.masking import mask_bytes
-from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 
 KILL_LIMIT_S = 10.0
 LAST_LINES = 3

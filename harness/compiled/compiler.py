@@ -110,7 +110,7 @@ _DTYPES = {
 
 
 def _emit_result_stores(name: str, result: Any, slot_numbers: Iterator[int], lines: list[str]) -> ResultType:
-    """Append to `lines` the statements that write the value `name` to the slots, and return its type as in `Code.gives`."""
+    """Append to `lines` the statements that write the value `name` to the slots, and return its type as in `MachineCode.gives`."""
     if isinstance(result, types.BaseTuple):
         return [_emit_result_stores(f"{name}[{at}]", one, slot_numbers, lines) for at, one in enumerate(result.types)]
     if isinstance(result, types.Array):

@@ -1,7 +1,7 @@
 """Kernels: functions that numba compiles once and that later processes call without importing numba.
 
 Importing numba and loading its own cache took half the time of a large check. So each kernel's machine code is cached as a plain object
-file, linked into the process by LLVM (machine_code.py), and called through ctypes. numba is imported (compiling.py) only on a cache miss.
+file, linked into the process by LLVM (machine_code.py), and called through ctypes. numba is imported (compiler.py) only on a cache miss.
 That takes seconds and is announced; `splitbrain prepare --kernels` does it in advance.
 
 A kernel takes and returns only arrays, integers, booleans and tuples of them. A call flattens its arguments into a block of 64-bit slots,
@@ -37,10 +37,10 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.compiled.machine_code import MachineCode, ResultType, wrap_array, link_code
+from splitbrain.harness.compiled.machine_code import MachineCode, ResultType, link_code, wrap_array
 from splitbrain.harness.compiled.source import KernelSource, iter_used_globals
 
-__all__ = ["Kernel", "announce_compilation", "iter_used_globals", "is_cold", "njit"]
+__all__ = ["Kernel", "announce_compilation", "is_cold", "iter_used_globals", "njit"]
 
 
 def _list_cache_folders() -> list[Path]:

@@ -1,6 +1,6 @@
 """The source of a kernel: a function, its numba options, and the globals that it uses.
 
-The compiler (compiling.py) and the cache key (kernels.py) both use this, so they agree on what a kernel depends on.
+The compiler (compiler.py) and the cache key (kernels.py) both use this, so they agree on what a kernel depends on.
 """
 
 from __future__ import annotations

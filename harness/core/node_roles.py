@@ -2,7 +2,7 @@
 
 Faults affect the whole project, but only its databases are tested. The other nodes are partitioned along with the databases, but are never
 selected at random, and get no readiness checks, final reads or queries. The target's `serves` decides, together with the cluster's check
-for the client port (its attribute `apart`).
+for the client port (its attribute `get_non_target_nodes`).
 """
 
 from __future__ import annotations
@@ -27,7 +27,11 @@ def list_serving_nodes(target: Target, cluster: Cluster) -> list[str]:
 
 def list_data_nodes(cluster: Cluster) -> list[str]:
     """Return the nodes that may hold data: in an attached system, not its Sentinels, arbiters and proxies."""
-    return [node.name for node in cluster.nodes if node.name not in get_non_target_nodes(cluster) and (node.instance is None or node.instance.serves)]
+    return [
+        node.name
+        for node in cluster.nodes
+        if node.name not in get_non_target_nodes(cluster) and (node.instance is None or node.instance.serves)
+    ]
 
 
 def make_target_site(cluster: Cluster) -> Any:

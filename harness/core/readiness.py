@@ -11,12 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Protocol
 
-from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
-from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.errors import LostError, SetupError
-from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.node_roles import get_non_target_nodes
+from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.target import BASE_OPTIONS, Access, Target
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, to_user_error
 
 POLL_INTERVAL_S = 0.1

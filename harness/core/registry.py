@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.install import install_hint, uninstall_hint
 from splitbrain.harness.core.util.user_code import register_user_file
-from splitbrain.harness.core.util.formatting import escape_line
 
 KINDS = ("targets", "workloads", "clusters", "faults", "checkers", "models", "schedules", "consistency", "parts", "formats")
 KIND_TESTS: dict[str, Callable[[Any], bool]] = {  # decides the kind of a class in a user's file
@@ -132,7 +132,14 @@ def find(kind: str, name: str, accept: Callable[[Any], bool] | None = None) -> A
         raise UntrustedCodeError([name])
     if (file := split_file(name)) is not None:
         return _find_in_file(Path(file[0]), file[1].lstrip(":"), kind, accept)
-    point = next((_get_entry_points(kind)[each] for each in (name, name.replace("-", "_"), name.replace("_", "-")) if each in _get_entry_points(kind)), None)
+    point = next(
+        (
+            _get_entry_points(kind)[each]
+            for each in (name, name.replace("-", "_"), name.replace("_", "-"))
+            if each in _get_entry_points(kind)
+        ),
+        None,
+    )
     if point is not None:
         return _load_entry_point(point)
     if ":" in name:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from splitbrain.harness.core.env_options import resolve_secrets
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import find_passwords, register_secrets
 from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.plan import resolve_secrets
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.util.user_code import reject_async_hooks
 
 
@@ -45,4 +45,6 @@ def register_option_secrets(cls: type[Target], values: Mapping[str, Any], from_e
     free = {name for name, option in declared.items() if option.shape() in ("str", "NoneType")}
     secret = {name for name in texts if declared[name].secret or (name in from_environment and name in free)}
     public = {getattr(cls, "name", ""), *(text for name, text in texts.items() if name not in secret)}
-    register_secrets({*(texts[name] for name in secret), *(password for text in texts.values() for password in find_passwords(text))} - public)
+    register_secrets(
+        {*(texts[name] for name in secret), *(password for text in texts.values() for password in find_passwords(text))} - public
+    )

@@ -17,7 +17,7 @@ TARGET_TEMPLATE = '''"""{target} with one line of {file} changed, written by `sp
 
 from pathlib import Path
 
-from splitbrain.harness.store.resolve import target_class
+from splitbrain.harness.core.target_loading import target_class
 
 NODE = Path(__file__).parent / "node"
 

@@ -59,8 +59,8 @@ def _is_write(op: Op) -> bool:
 
 def measure_failovers(target: str, cluster: str, options: Mapping[str, Any], declared_s: float) -> list[float]:
     """Isolate the target's primary several times and return the seconds of each failover. Raise SetupError if none occurred."""
-    from splitbrain.harness.history.read import read_history
     from splitbrain.harness.experiments.single_run import run_plan
+    from splitbrain.harness.history.read import read_history
 
     with tempfile.TemporaryDirectory(prefix="splitbrain-failover-") as store:
         plan = Plan(target, cluster=cluster, target_options=dict(options), schedule=SCHEDULE, seed=1, healthy=3.0, store=store)

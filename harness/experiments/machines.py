@@ -24,10 +24,10 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, SetupError, UsageError
+from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.experiments import batch
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.local_workers import local_workers
-from splitbrain.harness.core.util.install import install_hint
 from splitbrain.harness.store.plan import Plan, read_plan, write_plan
 from splitbrain.harness.store.provenance import adopt_run
 

@@ -12,16 +12,16 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.experiments.batch import run_in_subprocess
 from splitbrain.harness.experiments.fairness import InjectedFault, list_injected_faults
+from splitbrain.harness.experiments.matrix import Row
 from splitbrain.harness.experiments.result_rows import add_row as keep
 from splitbrain.harness.experiments.result_rows import read_rows
 from splitbrain.harness.experiments.result_rows import replace_rows as replace
-from splitbrain.harness.experiments.matrix import Row
-from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.store.events import read_events
 
-__all__ = ["Measurement", "keep", "measure_side", "replace", "read_measurements"]
+__all__ = ["Measurement", "keep", "measure_side", "read_measurements", "replace"]
 
 
 class Measurement(msgspec.Struct):
@@ -55,7 +55,9 @@ class Measurement(msgspec.Struct):
 def measure_side(row: Row, side: str, seed: int, store: str, cluster: str, at_once: int = 1) -> Measurement:
     """Run one side and return its measurements. If the run has no verdict, `valid` is None and `says` holds the reason."""
     ended = run_in_subprocess(row.build_plan(side, seed, store, cluster))
-    figure = Measurement(row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.fingerprint(side))
+    figure = Measurement(
+        row.pattern, side, seed, cluster, ended.exit_code, False, says=ended.says, at_once=at_once, mark=row.fingerprint(side)
+    )
     if ended.folder is None:
         return figure
     results = ended.results

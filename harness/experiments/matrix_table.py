@@ -31,7 +31,9 @@ def format_matrix_row(row: Row, figures: Sequence[Measurement]) -> dict[str, str
     first = [figure.first_s for figure in off if figure.promised and figure.first_s is not None]
     return {
         "pattern": row.pattern,
-        "off": _format_anomalies(row, off) + (f", first after {statistics.median(first):.1f} s" if first else "") + _format_convergence(row, off),
+        "off": _format_anomalies(row, off)
+        + (f", first after {statistics.median(first):.1f} s" if first else "")
+        + _format_convergence(row, off),
         "on": f"valid in {_format_rate(on)}{_format_convergence(row, on)}" if on else NOT_YET,
         "near": f"{row.near_is}: {_format_anomalies(row, near)}" if row.near else "-",
         "broken": f"{row.broken.file}: {_format_anomalies(row, broken)}" if row.broken else "-",
@@ -85,7 +87,9 @@ def _format_cost(off: Sequence[Measurement], on: Sequence[Measurement]) -> str:
 def find_unfair_pairs(row: Row, figures: Sequence[Measurement]) -> list[str]:
     """Describe each pair of `off` and `on` runs with the same seed that did not have the same faults."""
     on = {(figure.seed, figure.cluster): figure for figure in _select_side(row, "on", figures)}
-    pairs = [(figure, on[figure.seed, figure.cluster]) for figure in _select_side(row, "off", figures) if (figure.seed, figure.cluster) in on]
+    pairs = [
+        (figure, on[figure.seed, figure.cluster]) for figure in _select_side(row, "off", figures) if (figure.seed, figure.cluster) in on
+    ]
     return [f"seed {one.seed}: {why}" for one, other in pairs if (why := describe_fault_difference(one.strikes, other.strikes))]
 
 
@@ -124,7 +128,9 @@ def format_matrix_table(rows: Sequence[Row], figures: Sequence[Measurement], nam
     yield ""
     yield format_matrix_conditions(figures)
     yield from (
-        f"The two sides of {row.pattern} had different faults: {'; '.join(found)}." for row in rows if (found := find_unfair_pairs(row, figures))
+        f"The two sides of {row.pattern} had different faults: {'; '.join(found)}."
+        for row in rows
+        if (found := find_unfair_pairs(row, figures))
     )
 
 
@@ -188,5 +194,7 @@ def format_matrix_page(target: str, rows: Sequence[Row], figures: Sequence[Measu
     for row in rows:
         if matching := select_pattern_results(row, figures):
             lines += [f"## {row.pattern}", "", row.why, "", *format_pattern_results(row, matching), ""]
-            lines += [f"[The run]({example.run}/report.md). Source: {row.source}", ""] if (example := find_witness_run(row, matching)) else []
+            lines += (
+                [f"[The run]({example.run}/report.md). Source: {row.source}", ""] if (example := find_witness_run(row, matching)) else []
+            )
     return "\n".join(lines)

@@ -11,8 +11,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.store.plan import Plan
 
 MIN_FAULT_S, MIN_RATE = 0.2, 20.0
 SINGLE_NODE_FAULTS = ("kill", "restart", "stop", "pause", "power", "clock", "clients")  # faults that need no second node
@@ -81,7 +81,8 @@ def shorten_faults(case: ShrinkCase) -> Iterator[Variant]:
         if half >= MIN_FAULT_S:
             halved = {**line, "for": f"{half:.1f}s"}
             yield Variant(
-                f"{describe_fault_line(halved)} instead of {2 * half:.1f} s", case.with_changes([*case.lines[:at], halved, *case.lines[at + 1 :]])
+                f"{describe_fault_line(halved)} instead of {2 * half:.1f} s",
+                case.with_changes([*case.lines[:at], halved, *case.lines[at + 1 :]]),
             )
 
 
@@ -111,7 +112,11 @@ def remove_nodes(case: ShrinkCase, least: int) -> Iterator[Variant]:
     """Yield variants with only the first 1, 3 or 5 nodes, unless a fault selects a removed node without selecting all nodes."""
     plan = case.plan
     for count in (1, 3, 5):
-        if plan.attach or not least <= count < plan.nodes or (count == 1 and any(line["fault"] not in SINGLE_NODE_FAULTS for line in case.lines)):
+        if (
+            plan.attach
+            or not least <= count < plan.nodes
+            or (count == 1 and any(line["fault"] not in SINGLE_NODE_FAULTS for line in case.lines))
+        ):
             continue
         kept = {f"n{number}" for number in range(1, count + 1)}
         if all(set(_list_selected_nodes(line)) <= kept or len(_list_selected_nodes(line)) == plan.nodes for line in case.lines):

@@ -1,8 +1,8 @@
 """Shrinks an invalid run by repeating it with fewer faults, less time, fewer nodes and less load, while the anomaly still appears.
 
 A system's developers need a schedule that they can read at a glance, and shrinking also shows what did not matter. The search is greedy.
-`smaller.py` proposes variants of the current case, and the first one that reproduces the anomaly replaces it. Invariant: the current case
-has passed a statistical test (`repeats.py`) that it reproduces about as often as the original.
+`reductions.py` proposes variants of the current case, and the first one that reproduces the anomaly replaces it. Invariant: the current
+case has passed a statistical test (`repeats.py`) that it reproduces about as often as the original.
 
 Example: a run has faults A, B, C, D, and only C matters. The first half (A, B) fails the test and the second (C, D) passes. Dropping D
 passes, and dropping C fails. Then C is moved earlier, the cluster is reduced, C's duration is halved and the load is halved, each for as
@@ -25,12 +25,25 @@ import msgspec
 
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.experiments.batch import find_first_violation_s, run_in_subprocess
+from splitbrain.harness.experiments.reductions import (
+    ShrinkCase,
+    Variant,
+    reduce_load,
+    remove_faults,
+    remove_nodes,
+    shorten_faults,
+    trim_idle_time,
+)
 from splitbrain.harness.experiments.repeats import Rate, decide_reproduces
-from splitbrain.harness.experiments.reductions import ShrinkCase, Variant, trim_idle_time, remove_nodes, reduce_load, shorten_faults, remove_faults
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.provenance import store_plan
 
-FINAL_READ_ANOMALIES = ("lost", "never-read", "unseen", "not-recovered")  # only the final reads reveal these, so their runs must not stop early
+FINAL_READ_ANOMALIES = (
+    "lost",
+    "never-read",
+    "unseen",
+    "not-recovered",
+)  # only the final reads reveal these, so their runs must not stop early
 CONFIRMATION_RUNS = 5  # runs that the final rate is based on
 
 
@@ -148,7 +161,9 @@ class RunShrinker:
             plans = [msgspec.structs.replace(same, seed=same.seed + before + number) for number in range(times)]
             with ThreadPoolExecutor(times) as pool:
                 ended = list(pool.map(lambda plan: run_in_subprocess(plan, html=False), plans))
-            tries = [Attempt(self.anomaly in one.results.get("counts", ()) and one.exit_code == 1, find_first_violation_s(one)) for one in ended]
+            tries = [
+                Attempt(self.anomaly in one.results.get("counts", ()) and one.exit_code == 1, find_first_violation_s(one)) for one in ended
+            ]
         if any(one.exit_code == EXIT_INTERRUPTED for one in ended):
             raise KeyboardInterrupt
         if not self.runs and not any(one.results for one in ended):

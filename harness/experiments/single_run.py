@@ -17,9 +17,11 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, summarize_error
 from splitbrain.harness.check.run_failures import CRASHED
+from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, summarize_error
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.util.formatting import escape_lines
+from splitbrain.harness.core.util.user_code import to_user_error
 from splitbrain.harness.run.commands import announce_commands
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.run.supervise import ProcessExit, supervise
@@ -28,8 +30,6 @@ from splitbrain.harness.store.files import mask_files, replace_file
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import create_run_folder
-from splitbrain.harness.core.util.user_code import to_user_error
-from splitbrain.harness.core.util.formatting import escape_lines
 
 ERROR_FILE = "error.txt"  # in the run folder: why there is no verdict
 CRASH_FILE = "crash.txt"  # the traceback of a crash or an internal error

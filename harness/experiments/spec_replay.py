@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments.batch import run_in_subprocess
-from splitbrain.harness.experiments.counterexample import Replay, convert_counterexample, list_action_labels, build_replay_plan, read_replay
-from splitbrain.harness.experiments.specs import Position, Spec, run_tlc, resolve_constants
+from splitbrain.harness.experiments.counterexample import Replay, build_replay_plan, convert_counterexample, list_action_labels, read_replay
+from splitbrain.harness.experiments.specs import Position, Spec, resolve_constants, run_tlc
 from splitbrain.harness.store.events import read_events
 
 
@@ -53,7 +53,9 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
     )
     lines += _format_run("real nodes", without_pattern)
     fixed = next(each for each in spec.positions if not each.broken)
-    with_pattern = run_replay_steps(table, resolve_constants(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store)
+    with_pattern = run_replay_steps(
+        table, resolve_constants(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store
+    )
     lines += _format_run(f"the same steps with {fixed.name}", with_pattern)
     if None in (without_pattern.valid, with_pattern.valid) or "unknown" in (without_pattern.valid, with_pattern.valid):
         return ReplayResult(lines, 2)

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import msgspec
 
+from splitbrain.harness.check.findings import RISKY, SIDES, Finding
+from splitbrain.harness.check.key_facts import locate_anomaly
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s, run_arguments
 from splitbrain.harness.experiments.result_rows import read_rows
-from splitbrain.harness.check.key_facts import locate_anomaly
-from splitbrain.harness.check.findings import RISKY, SIDES, Finding
 from splitbrain.harness.store.results import Results
 
 RUN_TIMEOUT_S = 900.0
@@ -78,7 +78,9 @@ def find_cluster_option(words: Sequence[str]) -> str:
 
 def build_track_result(finding: Finding, side: str, seed: int, cluster: str, ended: ChildResult, seconds: float) -> TrackResult:
     """Build the result row of a finished run."""
-    row = TrackResult(finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side))
+    row = TrackResult(
+        finding.name, side, seed, cluster, ended.exit_code, says=ended.says, seconds=round(seconds, 1), mark=finding.mark(side)
+    )
     if ended.folder is None:
         return row
     results = msgspec.convert(ended.results, Results)

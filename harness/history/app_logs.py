@@ -24,5 +24,7 @@ def strip_log_prefixes(data: bytes) -> tuple[bytes, list[str]] | None:
         return None
     lines = [line[line.find(b"{") :] if _TYPE.search(line) else b"" for line in data.split(b"\n")]
     skipped = sum(not line for line in lines) - data.endswith(b"\n")
-    notes = [f"{format_count(skipped, 'line')} of the log without an operation {'was' if skipped == 1 else 'were'} skipped"] if skipped else []
+    notes = (
+        [f"{format_count(skipped, 'line')} of the log without an operation {'was' if skipped == 1 else 'were'} skipped"] if skipped else []
+    )
     return b"\n".join(lines), notes

@@ -1,7 +1,7 @@
 """The base class for a user's own history format.
 
 To check their own logs, users only write a parser that yields operations as mappings. Missing fields are filled in and errors are reported
-by the same code as for JSON and tables (raw.py).
+by the same code as for JSON and tables (raw_ops.py).
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import HistoryError, SplitbrainError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.util.user_code import locate_in_user_code
+from splitbrain.harness.history.history import History
 
 
 class Format:

@@ -11,8 +11,8 @@ from collections.abc import Collection, Iterable, Set
 from typing import Any
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.history import History
 
 
 def is_keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.core.errors import EXIT_USAGE, HistoryError
-from splitbrain.harness.history.formats import HEAD_BYTES, FILE_FORMATS, detect_format
+from splitbrain.harness.history.formats import FILE_FORMATS, HEAD_BYTES, detect_format
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.history import History

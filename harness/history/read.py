@@ -10,15 +10,15 @@ from pathlib import Path
 
 from splitbrain.harness import history as history_package
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.jepsen import maelstrom
-from splitbrain.harness.history import mmap_reader, write_edn
 from splitbrain.harness.core.util import memory
+from splitbrain.harness.core.util.text_encoding import check_utf8, normalize_text
+from splitbrain.harness.history import mmap_reader, write_edn
+from splitbrain.harness.history.app_logs import strip_log_prefixes
 from splitbrain.harness.history.arrays import txn_columns
 from splitbrain.harness.history.arrays.columns import read_columns
-from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, load_format, detect_format
+from splitbrain.harness.history.formats import FOLDER_FORMATS, NON_TEXT_FORMATS, Format, detect_format, load_format
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.app_logs import strip_log_prefixes
-from splitbrain.harness.core.util.text_encoding import normalize_text, check_utf8
+from splitbrain.harness.history.jepsen import maelstrom
 
 PATH_HINT = "give a run's folder or a history file"
 JEPSEN_FILES = ("history.edn", "test.jepsen", "history.txt", "jepsen.log")  # the files of a run; a crashed run lacks the first and third
@@ -144,10 +144,10 @@ def _make_read_error(path: Path, error: OSError) -> HistoryError:
 
 def compile_kernels() -> None:
     """Compile and cache all kernels by reading and checking small histories."""
-    from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
-    from splitbrain.harness.history.formats import text_objects
-    from splitbrain.harness.history.arrays.run_lines import read_run_lines
     from splitbrain.harness.core.registry import find, list_registered
+    from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
+    from splitbrain.harness.history.arrays.run_lines import read_run_lines
+    from splitbrain.harness.history.formats import text_objects
 
     line = '{"index":%d,"time":0,"process":0,"type":"%s","f":"%s","value":{"key":"a","value":%s},"error":null,"node":"n1","ext":null}\n'
     ops = [("invoke", "write", 1), ("ok", "write", 1), ("invoke", "read", "null"), ("ok", "read", 1)]

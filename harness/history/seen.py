@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from functools import cached_property
 from typing import Any
 
+from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.keys import has_tuple_results, strip_key
-from splitbrain.harness.core.op import OK, Op
 
 READS = frozenset({"read"})
 SAMPLE_OPS = 5000  # number of analysed operations

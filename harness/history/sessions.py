@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.history import History
 
 SessionMicroOp = list[Any]
 ABORTED_ERROR = "aborted"  # default reason of a failed transaction

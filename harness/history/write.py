@@ -14,10 +14,10 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError, SetupError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history import write_edn
 from splitbrain.harness.history.formats.jepsen_edn import HEADER
 from splitbrain.harness.history.history import History
-from splitbrain.harness.core.op import Op
 
 FORMAT_BY_SUFFIX = {".jsonl": "jsonl", ".json": "json", ".edn": "edn"}
 VERDICT_HEADERS = frozenset({"order", "first_txn", "model"})  # headers that affect the verdict, but cannot be expressed in an array

@@ -15,8 +15,8 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.keys import has_named_key
 
 _WORD = re.compile(r"[A-Za-z][A-Za-z0-9*+!?<>=_.-]*\Z")
 _NUMBER = re.compile(r"-?[1-9]\d{0,17}\Z|0\Z")  # map keys that were numbers, which JSON does not support
@@ -86,7 +86,10 @@ def _format_porcupine_line(op: Op, bare: bool) -> bytes:
         return _format_line(op, False)
     key, value = op.value["key"], op.value["value"]
     index_and_time = "" if bare else f":index {op.index}, :time {op.time}, "
-    return _format_map(f"{index_and_time}:process {_format_process(op)}, :type :{op.type}, :f :{op.f}, :key {format_edn(key)}, :value {format_edn(value)}", op)
+    return _format_map(
+        f"{index_and_time}:process {_format_process(op)}, :type :{op.type}, :f :{op.f}, :key {format_edn(key)}, :value {format_edn(value)}",
+        op,
+    )
 
 
 def _format_map(fields: str, op: Op) -> bytes:

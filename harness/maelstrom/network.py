@@ -19,15 +19,15 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.maelstrom.console import RECEIVE, SEND, Console
-from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
-from splitbrain.harness.maelstrom.launch import SOCKET
-from splitbrain.harness.maelstrom.links import BAD_LINK, CUT, NOT_LOST, MessageLinks, Pair, LinkQuality
 from splitbrain.harness.core.message import BadLine, add_id, encode, encode_envelope, is_client, parse_message, read_body
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.maelstrom.console import RECEIVE, SEND, Console
+from splitbrain.harness.maelstrom.launch import SOCKET
+from splitbrain.harness.maelstrom.links import BAD_LINK, CUT, NOT_LOST, LinkQuality, MessageLinks, Pair
 from splitbrain.harness.maelstrom.pipes import Pipes
 from splitbrain.harness.maelstrom.services import Service, create_services
-from splitbrain.harness.core.util.formatting import format_count, escape_line
+from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
 
 MAX_MESSAGES_PER_S = 20_000  # a node that sends more is throttled
 LOG_TAIL_BYTES, LOG_TAIL_LINES = 4096, 3

@@ -19,7 +19,7 @@ from typing import Any, Protocol
 
 import msgspec
 
-from splitbrain.harness.core.message import NO_KEY, PRECONDITION_FAILED, NOT_SUPPORTED
+from splitbrain.harness.core.message import NO_KEY, NOT_SUPPORTED, PRECONDITION_FAILED
 
 REPLICAS, RETAINED_STATES, QUIET_PERIOD_S = 5, 32, 1.0
 Clock = Callable[[], float]

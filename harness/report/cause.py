@@ -1,7 +1,7 @@
 """Describes when a run went wrong: the last time all was correct, the first time it was not, and what happened in between.
 
 Someone deciding whether to ship wants to know what caused an anomaly and whether it needs a fault. This module uses only `Results` (see
-`happened.py`). It reports what coincided with the anomaly, and the reader decides whether that was the cause.
+`circumstances.py`). It reports what coincided with the anomaly, and the reader decides whether that was the cause.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from math import inf
 from typing import Any
 
 from splitbrain.harness.core.aliases import format_name_list
-from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import AtEnd, Example, Happened, Loss, Primaries
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.core.verdict import AtEnd, Example, Happened, Loss, Primaries
+from splitbrain.harness.store.results import Results
 
 LOG_LABEL, MAX_QUOTES = "logged", 2  # label for quoted log lines, in which node names are not replaced; maximum number of quotes
 DOMINANT_SHARE = 0.6  # a moment (or node) is singled out if it accounts for this share of the losses (or stale reads)
@@ -48,7 +48,11 @@ def describe_cause(results: Results) -> Iterator[tuple[str, str]]:
         several = example.of > 1 or any(at_end.lost for at_end in results.at_end)
         if not str(example.kind).startswith(LOCK_ANOMALY_PREFIX):  # a lock violation's description already has the times
             yield "for example" if several else "when", _describe_onset(example)
-        yield "meanwhile", _describe_events(example.happened, moves=not example.happened.faults) + ("" if _describe_stale_reads(results) else _describe_other_cases(example))
+        yield (
+            "meanwhile",
+            _describe_events(example.happened, moves=not example.happened.faults)
+            + ("" if _describe_stale_reads(results) else _describe_other_cases(example)),
+        )
         yield "in all", _describe_stale_reads(results)
     yield LOG_LABEL, _quote_logs(example.happened, results)
 
@@ -110,7 +114,10 @@ def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: boo
     moved = [move for at, move in enumerate(happened.primaries) if moves and not _is_covered_by_next(move, happened.primaries[at + 1 :])]
     parts = [down.text() for down in happened.all_down]
     parts += faults[: max(1, 4 - len(parts) - len(moved))]
-    parts += [f"{_describe_primary_change(move)} (seen at {move['at_s']:g} s){_describe_entry_counts(move) if held else ''}" for move in moved[:MAX_LISTED]]
+    parts += [
+        f"{_describe_primary_change(move)} (seen at {move['at_s']:g} s){_describe_entry_counts(move) if held else ''}"
+        for move in moved[:MAX_LISTED]
+    ]
     more = len(faults) + len(happened.all_down) + len(moved) + happened.others - len(parts)
     after = f"no fault was active then; the last one before was the {happened.earlier}" if happened.earlier else ""
     if not parts:
@@ -186,7 +193,11 @@ def _describe_stale_reads(results: Results) -> str:
         return ""
     nodes = {name: each["behind"] for name, each in facts.get("nodes", {}).items()}
     worst = max(nodes, key=lambda node: nodes[node], default="")
-    parts = [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"] if len(nodes) > 1 and nodes[worst] >= DOMINANT_SHARE * count else []
+    parts = (
+        [f"{nodes[worst]:,} of the {count:,} old reads were on {worst}"]
+        if len(nodes) > 1 and nodes[worst] >= DOMINANT_SHARE * count
+        else []
+    )
     first = f" ({facts['before']:,} before the first)" if facts.get("before") else ""
     counts = [f"{number:,} {f'without any{first}' if name == NO_FAULT else f'during a {name} fault'}" for name, number in during.items()]
     return "; ".join([*parts, format_name_list(counts)])

@@ -55,7 +55,13 @@ def draw_line_chart(title: str, x_unit: str, y_unit: str, lines: Mapping[str, Po
         dashes = f' stroke-dasharray="{max(4, 16 - 4 * number)} {8 * number}"' if number else ""  # so that lines below stay visible
         elements.append(f'<polyline points="{path}" fill="none" stroke="{colour}" stroke-width="2"{dashes}/>')
         elements.append(
-            _draw_text(WIDTH - RIGHT + 10, TOP + 14 + 18 * number, name if len(name) <= MAX_LABEL_CHARS else f"…{name[1 - MAX_LABEL_CHARS :]}", "start", colour)
+            _draw_text(
+                WIDTH - RIGHT + 10,
+                TOP + 14 + 18 * number,
+                name if len(name) <= MAX_LABEL_CHARS else f"…{name[1 - MAX_LABEL_CHARS :]}",
+                "start",
+                colour,
+            )
         )
     return _wrap_svg(title, elements)
 
@@ -92,4 +98,6 @@ def _draw_text(x: float, y: float, words: str, anchor: str, colour: str = "#3333
 def _wrap_svg(title: str, parts: Sequence[str]) -> str:
     head = f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {HEIGHT}" font-family="sans-serif" font-size="12">'
     background = f'<rect width="{WIDTH}" height="{HEIGHT}" fill="white"/>'
-    return "\n".join([head, f"<title>{html.escape(title)}</title>", background, _draw_text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"
+    return (
+        "\n".join([head, f"<title>{html.escape(title)}</title>", background, _draw_text(LEFT, 18, title, "start"), *parts, "</svg>"]) + "\n"
+    )

@@ -87,7 +87,8 @@ def _format_digraph(graph: networkx.MultiDiGraph) -> str:
     lines = [f"digraph {title} {{", f"  label={title}; node [shape=plaintext, fontname=monospace]; edge [fontname=monospace];"]
     for name, attributes in graph.nodes(data=True):
         rows = "".join(
-            f'<tr><td port="m{at}">{html.escape(_format_mop(mop, attributes["outcome"]))}</td></tr>' for at, mop in enumerate(attributes["value"])
+            f'<tr><td port="m{at}">{html.escape(_format_mop(mop, attributes["outcome"]))}</td></tr>'
+            for at, mop in enumerate(attributes["value"])
         )
         head = f"{name}: process {attributes['process']}, {' '.join(f'#{op}' for op in attributes['ops'])}"
         colour = OUTCOME_COLOURS[attributes["outcome"]]

@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
 from splitbrain.harness.core.op import INVOKE, OK, Op
-from splitbrain.harness.report.summary import WIDTH
-from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.node_labels import LOGGED_MARKER
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
+from splitbrain.harness.report.summary import WIDTH
 
 TIMELINE_COLUMNS = 56  # columns of the picture
 DECODE_BATCH = 4096  # operations decoded at a time
@@ -41,7 +41,9 @@ def explain_anomaly(anomaly: Anomaly, history: History) -> str:
     ops = _load_ops(history, _list_cited_indices(anomaly))
     bars = build_bars(ops)
     if len(bars) > 1:
-        order = "By session (one after the other within each; between sessions nothing is known):" if history.by_sessions else TIMELINE_HEADING
+        order = (
+            "By session (one after the other within each; between sessions nothing is known):" if history.by_sessions else TIMELINE_HEADING
+        )
         lines += ["", f"  {order}", "", *(f"  {line}" for line in draw_timeline(bars))]
     if ops:
         lines += ["", "  The operations, by their number in the history:", "", *(f"  {line}" for line in format_op_list(ops))]

@@ -38,4 +38,8 @@ def describe_error(error: BaseException) -> str:
     """Describe an exception in one line."""
     if isinstance(error, SplitbrainError):
         return error.seen
-    return error.strerror if isinstance(error, OSError) and error.strerror and not isinstance(error, FileNotFoundError) else summarize_error(error)
+    return (
+        error.strerror
+        if isinstance(error, OSError) and error.strerror and not isinstance(error, FileNotFoundError)
+        else summarize_error(error)
+    )

@@ -9,10 +9,10 @@ import os
 import sys
 from collections.abc import Sequence
 
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.report.markdown import format_code_block
 from splitbrain.harness.report.summary import build_summary_parts, format_summary
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.util.formatting import escape_line
 
 
 def report_to_github(judged: Sequence[Results]) -> None:
@@ -21,7 +21,10 @@ def report_to_github(judged: Sequence[Results]) -> None:
         return
     for results in judged:
         if results.valid is not True:
-            print(format_annotation("error" if results.valid is False else "warning", results.error or build_summary_parts(results)[0][1]), flush=True)
+            print(
+                format_annotation("error" if results.valid is False else "warning", results.error or build_summary_parts(results)[0][1]),
+                flush=True,
+            )
     add_to_summary(judged)
 
 

@@ -14,13 +14,13 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry
 from splitbrain.harness.core.message import encode, is_client
 from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.core.util.formatting import escape_line, format_count
+from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
-from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.core.util.formatting import format_count, escape_line
+from splitbrain.harness.store.messages import MESSAGES_FILE, JournalEntry
 
 MAX_MESSAGES, COLUMN_WIDTH, MAX_BODY_CHARS, MAX_ANOMALIES_TRIED = 40, 9, 60, 3
 MAX_LATENCY_NS = 60 * 10**9

@@ -1,7 +1,7 @@
 """Defines panels, the pluggable parts of a report that the terminal, report.md and report.html all show.
 
-A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.panels`. It turns a run's data into
-text and plots, and never affects the verdict.
+A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.collect_panels`. It turns a run's
+data into text and plots, and never affects the verdict.
 """
 
 from __future__ import annotations
@@ -48,7 +48,9 @@ class Panel(NamedTuple):
 
 def collect_panels(run: RunData) -> list[Panel]:
     """Return all panels that have something to show for this run. A panel that fails is replaced by a line that says so."""
-    ordered = sorted(list_registered("panels"), key=lambda name: (PANEL_ORDER.index(name) if name in PANEL_ORDER else len(PANEL_ORDER), name))
+    ordered = sorted(
+        list_registered("panels"), key=lambda name: (PANEL_ORDER.index(name) if name in PANEL_ORDER else len(PANEL_ORDER), name)
+    )
     found: list[Panel] = []
     for name in ordered:
         with isolate_failure(f"the panel {name}", run.results.path) as failed:

@@ -12,18 +12,18 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_exclusions, format_name_list
-from splitbrain.harness.check.final_state import describe_losses, describe_complete_data
-from splitbrain.harness.check.final_wait import get_expired_limit_s, describe_final_wait
-from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
+from splitbrain.harness.check.final_wait import describe_final_wait, get_expired_limit_s
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
-from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, LOG_LABEL, describe_cause, needs_no_fault, describe_multiple_primaries
+from splitbrain.harness.core.aliases import format_exclusions, format_name_list
+from splitbrain.harness.core.util.formatting import escape_line, format_count, format_times
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.report.cause import LOCK_ANOMALY_PREFIX, LOG_LABEL, describe_cause, describe_multiple_primaries, needs_no_fault
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.meanings import describe_anomaly, describe_anomaly_type, describe_model
 from splitbrain.harness.report.panels.commands import summarize_commands
 from splitbrain.harness.store.results import INCOMPLETE_PREFIX, Results
-from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.core.util.formatting import format_count, escape_line, format_times
 
 MAX_OPTION_CHARS = 80  # characters of an option's value
 WIDTH, MAX_VERDICT_LINE_CHARS = 118, 150
@@ -63,7 +63,10 @@ def build_summary_parts(results: Results) -> list[tuple[str, str]]:
     """Return the summary as (label, text) pairs, using the user's node names. The first label is the verdict."""
     parts: list[tuple[str, str]] = []
     failures: list[str] = []
-    for lines in (_describe_valid if results.valid is True else _describe_invalid if results.valid is False else _describe_unknown, _describe_run):
+    for lines in (
+        _describe_valid if results.valid is True else _describe_invalid if results.valid is False else _describe_unknown,
+        _describe_run,
+    ):
         with isolate_failure("a line of the summary", results.path) as failed:
             for part in lines(results):  # those before a failure are kept
                 parts.append(part)
@@ -114,12 +117,20 @@ def _describe_invalid(results: Results) -> Iterator[tuple[str, str]]:
     types = sorted(types, key=lambda type_: SEVERITY_ORDER.index(type_) if type_ in SEVERITY_ORDER else len(SEVERITY_ORDER))
     builtin_types = [type_ for type_ in types if type_ not in results.meanings]
     covered_types = [
-        type_ for type_ in builtin_types if lost and (type_ == "lost-write" or (_find_commonest_kind(results, type_) or type_) == "stale-read")
+        type_
+        for type_ in builtin_types
+        if lost and (type_ == "lost-write" or (_find_commonest_kind(results, type_) or type_) == "stale-read")
     ]
     others = [type_ for type_ in types if type_ not in covered_types]
-    phrases = [_describe_type(results, type_) + _format_transaction_count(results, type_) for type_ in others[:1]] or [results.reason or "a checker rejected it"]
+    phrases = [_describe_type(results, type_) + _format_transaction_count(results, type_) for type_ in others[:1]] or [
+        results.reason or "a checker rejected it"
+    ]
     first, also = (lost, others) if lost else (phrases, others[1:])
-    names = f" ({', '.join(type_ if type_ == 'lost-write' else _format_name(results, type_) for type_ in covered_types)})" if covered_types else ""
+    names = (
+        f" ({', '.join(type_ if type_ == 'lost-write' else _format_name(results, type_) for type_ in covered_types)})"
+        if covered_types
+        else ""
+    )
     yield "INVALID", f"{results.path}: {'; '.join(first[:MAX_SENTENCES])}{names}"
     if not any(one.on_no_node or one.on_some_nodes for one in results.at_end):
         yield "at the end", "; ".join(describe_complete_data(results.at_end)).replace(" at the end", "")
@@ -128,7 +139,10 @@ def _describe_invalid(results: Results) -> Iterator[tuple[str, str]]:
     yield "expected", "" if types and by_rules else _format_model(results.expected)
     yield "still holds", "; ".join(map(_format_model, results.holds))
     also = sorted(also, key=lambda type_: -results.counts.get(type_, 0))
-    yield "also", ", ".join([*(_describe_type(results, type_) for type_ in also[:1]), *(_format_name(results, type_) for type_ in also[1:])])
+    yield (
+        "also",
+        ", ".join([*(_describe_type(results, type_) for type_ in also[:1]), *(_format_name(results, type_) for type_ in also[1:])]),
+    )
     yield from describe_cause(results)
     yield "known", results.known.about if results.known is not None else ""
     yield (
@@ -208,7 +222,10 @@ def format_key_count(results: Results, type_: str) -> str:
     for checker in results.checkers.values():
         keys, found = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
         if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= found > 0 < keys - 1:
-            return f", on {found:,} of {keys:,} {'locks' if str(_find_commonest_kind(results, type_)).startswith(LOCK_ANOMALY_PREFIX) else 'keys'}"
+            return (
+                f", on {found:,} of {keys:,} "
+                f"{'locks' if str(_find_commonest_kind(results, type_)).startswith(LOCK_ANOMALY_PREFIX) else 'keys'}"
+            )
     return ""
 
 
@@ -221,9 +238,16 @@ def _shorten_message(anomaly: Anomaly, as_written: bool = False) -> str:
 def _describe_leftovers(results: Results) -> str:
     """Describe what the run could not restore."""
     damaged = results.coverage.get("damaged")
-    phrases = [textwrap.shorten(f"{DAMAGE_REMAINS}: {format_damaged_files(damaged)}", 2 * WIDTH, placeholder=" … (all are in report.md)")] if damaged else []
+    phrases = (
+        [textwrap.shorten(f"{DAMAGE_REMAINS}: {format_damaged_files(damaged)}", 2 * WIDTH, placeholder=" … (all are in report.md)")]
+        if damaged
+        else []
+    )
     if moved := results.coverage.get("primary_moved"):
-        phrases.append(f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when its fault is over")
+        phrases.append(
+            f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when "
+            "its fault is over"
+        )
     return "; ".join([*results.left_behind, *phrases])
 
 

@@ -13,27 +13,27 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.case import Case
 from splitbrain.harness.check.final_state import describe_complete_data
 from splitbrain.harness.check.final_wait import describe_final_wait
 from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.check.known_findings import match_known_finding
 from splitbrain.harness.check.run_facts import add_run_facts
-from splitbrain.harness.report.message_diagram import draw_first_diagram
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import format_log_quotes
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.markdown import format_code_block, format_markdown_cell
+from splitbrain.harness.report.message_diagram import draw_first_diagram
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.panels.clocks import draw_clock_chart
-from splitbrain.harness.report.summary import WIDTH, format_labelled, describe_lost_data, format_summary
+from splitbrain.harness.report.summary import WIDTH, describe_lost_data, format_labelled, format_summary
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Anomaly
-from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
 MAX_EXAMPLES = 3  # anomalies shown in full; results.json has all
 MAX_FAULTS = 4  # the likeliest causes among active faults; `explain` names all
@@ -108,7 +108,10 @@ def _format_models(results: Results) -> Iterable[str]:
 
 
 def _format_final_state(results: Results) -> Iterable[str]:
-    return [f"  {sentence}" for sentence in (*describe_lost_data(results), *describe_complete_data(results.at_end), *describe_final_wait(results.final_reads))]
+    return [
+        f"  {sentence}"
+        for sentence in (*describe_lost_data(results), *describe_complete_data(results.at_end), *describe_final_wait(results.final_reads))
+    ]
 
 
 def format_run_verdict(folder: Path, results: Results, in_full: bool = False) -> str:
@@ -192,7 +195,9 @@ def format_markdown_report(case: Case, results: Results) -> str:
 
 def _format_phases(case: Case) -> Iterator[str]:
     yield from ["", "## Phases", "", "| phase | from | to |", "|---|---|---|"]
-    yield from (f"| {format_markdown_cell(phase.name)} | {phase.start / 1e9:.1f} s | {phase.end / 1e9:.1f} s |" for phase in case.context.phases)
+    yield from (
+        f"| {format_markdown_cell(phase.name)} | {phase.start / 1e9:.1f} s | {phase.end / 1e9:.1f} s |" for phase in case.context.phases
+    )
     yield from (_format_lag(event) for event in case.context.events if event["event"] == "lag")
 
 
@@ -213,7 +218,12 @@ def _format_events(events: Sequence[dict[str, Any]], results: Results) -> list[s
     shown = [event for event in events if event["event"] not in ("phase", "lag", "offset")]
     entries = ((event, _format_fields(event)) for event in shown[:200])
     entries = ((event, fields if event["event"] == "nodes" else label_nodes(fields, results.nodes)) for event, fields in entries)
-    return ["", "## Events", "", *format_code_block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries)]
+    return [
+        "",
+        "## Events",
+        "",
+        *format_code_block(f"{event['time'] / 1e9:7.2f} s  {event['event']}  {fields}" for event, fields in entries),
+    ]
 
 
 def _format_lag(event: dict[str, Any]) -> str:

@@ -1,1 +1,1 @@
-"""Executes a plan. Start with `life.py` for the overall steps and `conduct.py` for the phases of a run."""
+"""Executes a plan. Start with `single_run.py` for the overall steps and `orchestrator.py` for the phases of a run."""

@@ -17,11 +17,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.errors import Definite, Indefinite, summarize_error
 from splitbrain.harness.core.op import FAIL, INFO, Op
-from splitbrain.harness.run.call_tasks import Tasks, cancel_tasks, call_tracking_tasks
+from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.run.call_tasks import Tasks, call_tracking_tasks, cancel_tasks
 
 BACK_OFF_S, BACK_OFF_MAX_S = 0.05, 1.0
 CLOSE_LIMIT_S = 1.0

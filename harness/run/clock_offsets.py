@@ -16,9 +16,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 
 SAMPLE_INTERVAL_S = 1.0
 BOOT_ID_FILE = Path("/proc/sys/kernel/random/boot_id")
@@ -46,7 +46,9 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
 
 def compute_offsets(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
     """Convert agents' clock readings into the fields of an `offset` event. `sent` and `back` bracket the request on our clock, in ns."""
-    boot = BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""  # a controller without Linux does not share its clock with an agent
+    boot = (
+        BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""
+    )  # a controller without Linux does not share its clock with an agent
     fields: dict[str, Any] = {"nodes": {}}
     for node, read in found.items():
         if "why" in read:

@@ -9,11 +9,11 @@ import sys
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK_IN_COMMAND, mask
-from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
-from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.core.protocols.target import list_secrets
+from splitbrain.harness.run.setup import Setup
 
 
 def announce_commands(setup: Setup, allowed: bool) -> None:

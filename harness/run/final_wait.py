@@ -16,12 +16,12 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.check.final_wait import IN_SYNC, LIMIT, MIN_REPORTED_WAIT_S, STANDSTILL, FinalWaitResult
-from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.clusters.replicas.convergence import Convergence
 from splitbrain.harness.clusters.replicas.differences import format_missing_elements
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.errors import UsageError, summarize_error
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.protocols.target import Access, Target
 from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 
@@ -118,7 +118,9 @@ class FinalAnswers:
         return gen.any_of(*(gen.on_threads(_match_thread(thread), gen.lift(ops)) for thread, ops in enumerate(work)))
 
 
-async def repeat_final_reads(answers: FinalAnswers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float) -> FinalWaitResult:
+async def repeat_final_reads(
+    answers: FinalAnswers, read: Callable[[gen.Generator, float], Awaitable[Any]], threads: int, limit_s: float
+) -> FinalWaitResult:
     """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
 
     `read` runs a generator for at most the given number of seconds.

@@ -32,7 +32,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.generators.basic import LOG, EXHAUSTED, SLEEP, lift
+from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.op import COMPLETIONS, FACT, FAIL, INFO, INVOKE, Op
 from splitbrain.harness.run.worker import Worker
@@ -260,7 +260,9 @@ class Interpreter:
         if task.cancelled():
             self._queue_completion(flight, _make_unknown_completion(self.workers[flight.thread], flight.op, "cancelled"))
         elif (error := task.exception()) is not None:
-            self._queue_completion(flight, _make_unknown_completion(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}"))
+            self._queue_completion(
+                flight, _make_unknown_completion(self.workers[flight.thread], flight.op, f"{type(error).__name__}: {error}")
+            )
         else:
             self._queue_completion(flight, task.result())
 
@@ -289,7 +291,9 @@ class Interpreter:
             ctx.idled += 1
             return current
         if op.type not in COMPLETIONS or op.f != flight.op.f:
-            op = _make_unknown_completion(self.workers[flight.thread], flight.op, f"the client's answer is not a completion: type {op.type!r}, f {op.f!r}")
+            op = _make_unknown_completion(
+                self.workers[flight.thread], flight.op, f"the client's answer is not a completion: type {op.type!r}, f {op.f!r}"
+            )
         ctx.time = op.time = self.clock()
         op.process = flight.op.process
         try:

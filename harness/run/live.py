@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.check.intervals import describe_value
-from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
+from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
 from splitbrain.harness.run.stale_read_detector import StaleReadDetector
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
 REFRESH_S = 0.25
 REALTIME_MODELS = ("linearizable", "strict-serializable")  # under these, a read must see every write that was acknowledged before it
@@ -202,4 +202,7 @@ class LiveView:
         if not latencies:
             return f"{rate:.0f} ops/s, none of them ok in the last 5 s"
         median, high = latencies[len(latencies) // 2], latencies[min(len(latencies) - 1, len(latencies) * 99 // 100)]
-        return f"{rate:.0f} ops/s; latency of ok ops: median {median / 1e6:.1f} ms, 99 % {high / 1e6:.1f} ms, worst {latencies[-1] / 1e6:.1f} ms"
+        return (
+            f"{rate:.0f} ops/s; latency of ok ops: median {median / 1e6:.1f} ms, 99 % {high / 1e6:.1f} ms, worst "
+            f"{latencies[-1] / 1e6:.1f} ms"
+        )

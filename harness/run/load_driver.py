@@ -18,35 +18,35 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, scale_limit
-from splitbrain.harness.core.aliases import list_node_aliases
-from splitbrain.harness.core.protocols.capabilities import is_blocking
-from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
-from splitbrain.harness.core.errors import LostError, SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.core.generators import Thread
-from splitbrain.harness.core.generators.bursts import stagger_in_bursts
 from splitbrain.harness.check.final_wait import FinalWaitResult
-from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK, Op
-from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
 from splitbrain.harness.clusters.replicas.convergence import Convergence
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
+from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.aliases import list_node_aliases
+from splitbrain.harness.core.errors import LostError, SplitbrainError, UsageError
+from splitbrain.harness.core.generators import Thread
+from splitbrain.harness.core.generators.bursts import stagger_in_bursts
+from splitbrain.harness.core.node_roles import get_non_target_nodes, list_data_nodes, make_target_site
+from splitbrain.harness.core.op import FAIL, INVOKE, NEMESIS, OK, Op
+from splitbrain.harness.core.protocols.capabilities import is_blocking
+from splitbrain.harness.core.protocols.conditions import EVENT as CONDITIONS
+from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Overlap
+from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.protocols.fault_backend import FaultPlane
+from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, scale_limit
+from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
 from splitbrain.harness.run.client_worker import ClientWorker
-from splitbrain.harness.run.final_wait import FinalAnswers, wait_until_in_sync, wait_until_replicas_equal, repeat_final_reads
+from splitbrain.harness.run.early_check import wait_for_violation
+from splitbrain.harness.run.final_wait import FinalAnswers, repeat_final_reads, wait_until_in_sync, wait_until_replicas_equal
 from splitbrain.harness.run.interpreter import NEMESIS_TIMEOUT_S, SECOND, Interpreter
 from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.run.early_check import wait_for_violation
-from splitbrain.harness.core.node_roles import get_non_target_nodes, list_data_nodes, make_target_site
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.files import write_schedule
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.core.protocols.target import Access, Target
-from splitbrain.harness.core.util.user_code import call_hook, describe_hook_bug
-from splitbrain.harness.core.protocols.workload import Workload
 
 log = logging.getLogger(__name__)
 FINAL_LIMIT_S = 60.0
@@ -289,7 +289,9 @@ class LoadDriver:
     async def _ask_primaries(self) -> Sequence[str]:
         """Return the nodes that claim to be primary now, or () if the target does not answer in time."""
         try:
-            return list(await asyncio.wait_for(call_hook(self.target.primaries, make_target_site(self.cluster)), scale_limit(PRIMARIES_LIMIT_S)))
+            return list(
+                await asyncio.wait_for(call_hook(self.target.primaries, make_target_site(self.cluster)), scale_limit(PRIMARIES_LIMIT_S))
+            )
         except Exception as error:  # the target's code may fail while its nodes are broken
             log.info("primaries: %s: %s", type(error).__name__, error)
             bug = describe_hook_bug("primaries", error)

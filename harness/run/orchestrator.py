@@ -18,26 +18,26 @@ from collections.abc import Awaitable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
-from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
 from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, EXIT_UNKNOWN, LostError, SetupError, UsageError
+from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
+from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.readiness import await_ready, await_recovery, find_still_down
+from splitbrain.harness.core.util.deadlines import MAX_SLOWDOWN, Deadline, measure_slowdown, scale_limit
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.core.util.node_labels import label_nodes_in_error
-from splitbrain.harness.core.readiness import await_ready, find_still_down, await_recovery
-from splitbrain.harness.run.live import LiveView
+from splitbrain.harness.core.util.user_code import call_hook
 from splitbrain.harness.run.clock_offsets import watch_clocks
+from splitbrain.harness.run.live import LiveView
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.run.steps import read_steps
-from splitbrain.harness.core.node_roles import get_non_target_nodes, make_target_site
-from splitbrain.harness.core.node_roles import list_serving_nodes as serving_nodes
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.harness_log import start_log
-from splitbrain.harness.core.protocols.target import Access, Node, Target
-from splitbrain.harness.core.util.user_code import call_hook
-from splitbrain.harness.core.util.formatting import escape_line
-from splitbrain.harness.core.protocols.workload import Workload
 
 T = TypeVar("T")
 FIGURES_LIMIT_S = 2.0
@@ -157,7 +157,8 @@ class _Orchestrator:
         if without_clients := get_non_target_nodes(self.cluster):
             self.events.emit("apart", {"nodes": dict(without_clients)})
             self.view.say(
-                f"no client talks to {format_exclusions(without_clients.items())}; they are partitioned too, but chosen only if a node connects to them"
+                f"no client talks to {format_exclusions(without_clients.items())}; they are partitioned too, but chosen only if a "
+                "node connects to them"
             )
         self.events.emit("cluster", self.cluster.describe())
         self.events.phase("target-up")

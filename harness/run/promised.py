@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from splitbrain.harness.core.protocols.promise import OBJECTS
-from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.user_code import call_hook
+from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.resolve import get_promised_model
 
 
 async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:

@@ -9,16 +9,23 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Directed, client_of, missing
-from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.registry import find, is_registered, list_registered
-from splitbrain.harness.run.steps import read_steps
-from splitbrain.harness.store.resolve import check_fit, load_cluster_class, make_target, get_promised_model, load_workload_class, create_workload
-from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.protocols.capabilities import Directed, client_of, missing
+from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.target import Access, Target, get_failover_time, node_names
 from splitbrain.harness.core.protocols.workload import Workload
+from splitbrain.harness.core.registry import find, is_registered, list_registered
+from splitbrain.harness.run.steps import read_steps
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import (
+    check_fit,
+    create_workload,
+    get_promised_model,
+    load_cluster_class,
+    load_workload_class,
+    make_target,
+)
 
 
 class Setup(NamedTuple):

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Any
 
-from splitbrain.harness.history.keys import has_named_key
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.keys import has_named_key
 
 UNSUPPORTED_OPS = frozenset({"cas", "remove", "txn"})  # operations after which a key is not watched any more
 MAX_KEYS, MAX_VALUES = 2000, 2000  # limits on watched keys and on values per key, since a run may last for hours

@@ -18,11 +18,11 @@ import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, Op
+from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.steps import Advance, Answered, Away, Back, Call, Deliver, Final, GiveUp, Hold, Round, Step, get_step_kind
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.core.protocols.workload import Workload
 
 ANSWER_TIMEOUT_S = 10.0  # wait for an answer that the node reports it has sent
 

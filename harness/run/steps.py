@@ -1,7 +1,7 @@
 """The steps of a directed run, which executes single requests and messages in a given order instead of load and faults.
 
 A model checker's counterexample is an order of a few events. It is stored as the [[steps]] tables of a plan, so the stored plan repeats it,
-and `directing.py` executes it. The key `do` selects the kind of step:
+and `step_runner.py` executes it. The key `do` selects the kind of step:
 
 call      a client sends a request to `node`, with `f` and `value` as in the workload
 deliver   deliver the messages of type `op` that this client's requests caused; `to` and `value` restrict which

@@ -19,8 +19,8 @@ import tempfile
 from collections.abc import Callable
 from typing import NamedTuple, NoReturn
 
-from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, SplitbrainError
+from splitbrain.harness.core.util.child_process import exit_with_parent, format_signal
 from splitbrain.harness.core.util.user_code import report_unexpected_error
 
 Main = Callable[[], int]

@@ -15,7 +15,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.masking import mask_urls
-from splitbrain.harness.core.message import encode, parse_head, is_client
+from splitbrain.harness.core.message import encode, is_client, parse_head
 
 MESSAGES_FILE = "messages.jsonl"
 MAX_BODY_BYTES, MAX_FILE_BYTES = 4096, 1 << 28

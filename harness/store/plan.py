@@ -17,12 +17,12 @@ from typing import Any
 import msgspec
 import tomli_w
 
-from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.registry import Untrusted, split_file
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.store.trust import is_own_file, is_run_folder, get_recorded_paths
+from splitbrain.harness.store.trust import get_recorded_paths, is_own_file, is_run_folder
 
 ID_LINE = "# plan "  # begins a stored plan; a random number follows, so that equal plans of different projects have different records
 PROGRAM_OPTIONS = ("bin", "client")  # options of targets that name a program

@@ -18,7 +18,7 @@ from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.registry import split_file
 from splitbrain.harness.store.files import replace_file
-from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, read_plan, map_file_names
+from splitbrain.harness.store.plan import ID_LINE, Plan, format_plan, list_code_names, map_file_names, read_plan
 from splitbrain.harness.store.trust import record_run
 
 

@@ -8,17 +8,27 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Bank, InteractiveTransactions, LeasedLock, Lock, PredicateInserts, RegisterTransactions, Transactions, missing, own_name
-from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.masking import MASK, find_passwords, register_secrets
 from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.capabilities import (
+    Bank,
+    InteractiveTransactions,
+    LeasedLock,
+    Lock,
+    PredicateInserts,
+    RegisterTransactions,
+    Transactions,
+    missing,
+    own_name,
+)
+from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.promise import OBJECTS
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.store.plan import Plan
 
 TRANSACTIONAL = (Transactions, RegisterTransactions, InteractiveTransactions, Bank, PredicateInserts)
 NO_CAPABILITY_HINT = "give its client the methods of a capability: docs/write-a-target.md"

@@ -14,14 +14,14 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.registry import UntrustedCodeError, Untrusted, find, is_registered, split_file
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.registry import Untrusted, UntrustedCodeError, find, is_registered, split_file
+from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.plan import Plan, locate_name
 from splitbrain.harness.store.provenance import make_relative
-from splitbrain.harness.core.target_loading import load_target_class
 
 CHECKS_FILE = "checks.json"
 
@@ -44,7 +44,7 @@ def store_checkers(folder: Path, plan: Plan) -> None:
 def load_target_checkers(folder: Path, plan: Plan, others: Sequence[CheckerSpec], allow_code: bool) -> list[CheckerSpec] | None:
     """Return the target's checkers: from the target if it may be imported, else from the folder; None if they are unknown.
 
-    `others` are the run's other checkers. Raise `NeedsCode` if untrusted code would be needed.
+    `others` are the run's other checkers. Raise `UntrustedCodeError` if untrusted code would be needed.
     """
     try:
         return load_target_class(plan.target).judges(plan.target_options)
@@ -87,7 +87,7 @@ def _read_checker_names(folder: Path) -> set[str] | None:
 
 
 def reject_code_in_options(specs: Iterable[CheckerSpec], plan: Plan) -> None:
-    """Raise `NeedsCode` if a workload or target passes a foreign plan's option on as the name of a checker or model."""
+    """Raise `UntrustedCodeError` if a workload or target passes a foreign plan's option on as the name of a checker or model."""
     given = [text for text in _iter_strings([plan.target_options, plan.workload_options, plan.expected]) if ".py" in text or ":" in text]
     named = (name for spec in specs for name in _iter_code_names(spec))
     if code := [Untrusted(name) for name in named if any(Path(text).name in name for text in given)]:

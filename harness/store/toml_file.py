@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.util.text_encoding import normalize_text, describe_encoding_error
+from splitbrain.harness.core.util.text_encoding import describe_encoding_error, normalize_text
 
 MAX_NESTING = 64  # of tables and arrays, because code that walks through data is recursive
 

@@ -144,7 +144,8 @@ def _is_project_file(project: Path, file: Path, run: Path, store: str) -> bool:
     between = [folder for folder in file.parents if folder != project and folder.is_relative_to(project)]
     stores = (run.resolve().parent, project / "store", Path.cwd() / "store", project / store)
     return not any(
-        folder in stores or folder.name in INSTALLED_FOLDERS or (folder / "pyvenv.cfg").exists() or is_run_folder(folder) for folder in between
+        folder in stores or folder.name in INSTALLED_FOLDERS or (folder / "pyvenv.cfg").exists() or is_run_folder(folder)
+        for folder in between
     )
 
 

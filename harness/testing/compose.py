@@ -18,8 +18,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.util.deadlines import Deadline
 
 MAX_OUTPUT_CHARS = 600  # characters of compose's output in an error
 READY_TIMEOUT_S, POLL_INTERVAL_S = 300.0, 0.25
@@ -46,7 +46,11 @@ class ComposeProjects:
         name = re.sub(r"[^-_a-z0-9]", "", f"{path.parent.name.lower()}-{secrets.token_hex(3)}").lstrip("-_")
         self._up[name] = path
         done = self._compose(name, "up", "--detach", "--build")
-        if problem := (done.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {done.returncode}") if done.returncode else _await_project(name):
+        if (
+            problem := (done.stdout.strip()[-MAX_OUTPUT_CHARS:] or f"exit code {done.returncode}")
+            if done.returncode
+            else _await_project(name)
+        ):
             self._compose(name, "down", "--volumes", "--timeout", "1")
             del self._up[name]
             way_out = f"`{shlex.join([*_choose_program(), '--file', str(path), 'up'])}` shows its output"

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
     from splitbrain.harness.testing.calls import Judged
 
 MARKER = "splitbrain"
-TITLE, COMPARED_CHARS = "Splitbrain's verdict", 60  # only a prefix of the verdict is compared, because pytest shortens a long repr in the middle
+TITLE, COMPARED_CHARS = (
+    "Splitbrain's verdict",
+    60,
+)  # only a prefix of the verdict is compared, because pytest shortens a long repr in the middle
 VERDICTS_ATTRIBUTE = "splitbrain_judged"  # attribute of a test's item; pytest 6 has no stash
 
 

@@ -36,8 +36,8 @@ from .links.other_harnesses import BLOCKED_TOPIC, OtherHarnesses
 from .links.receiver_table import SshConnection
 from .links.resets import Resets
 from .processes.pauses import Pauses, pause_mechanism
-from .quality.host_shapes import HostLinks, choose_host_links
 from .quality.host_bursts import HostBursts
+from .quality.host_shapes import HostLinks, choose_host_links
 from .quality.mechanisms import choose_shapes, reset_mechanism
 from .quality.shapes import Shapes
 from .undo.ledger import Ledger
@@ -159,7 +159,9 @@ class Effects:
     def _reset(self, ask: dict[str, Any]) -> dict[str, Any]:
         others = OtherHarnesses(self.ledger.claims)
         degraded = others.degraded | (self.shapes.degraded_pairs if self.shapes is not None else set())
-        return Resets(degraded, lambda pairs: others.runs_affecting(pairs, BLOCKED_TOPIC)).reset([(a, b) for a, b in ask["pairs"]], ask["nodes"])
+        return Resets(degraded, lambda pairs: others.runs_affecting(pairs, BLOCKED_TOPIC)).reset(
+            [(a, b) for a, b in ask["pairs"]], ask["nodes"]
+        )
 
     def _open_shapes(self, run: str, lease_s: float, ask: dict[str, Any], found: dict[str, dict[str, Any]]) -> None:
         """Choose a mechanism for degrading links, and let the managers of blocked and degraded links see each other's state."""

@@ -8,13 +8,19 @@ from __future__ import annotations
 
 from typing import Any
 
-from .limits.cgroups import group_of, find_hierarchy
+from .limits.cgroups import find_hierarchy, group_of
 from .links.other_harnesses import BLOCKED_TOPIC, DEGRADED_TOPIC, OtherHarnesses
 from .network.nft import normalize_address
 from .processes.process import node_processes
 from .undo.claims import Claims
 
-VERB_BY_KIND = {"stop": "pauses", "clock": "changes the clock of", "turns": "slows", "cpu": "slows", "priority": "changes the priorities of"}
+VERB_BY_KIND = {
+    "stop": "pauses",
+    "clock": "changes the clock of",
+    "turns": "slows",
+    "cpu": "slows",
+    "priority": "changes the priorities of",
+}
 DEFAULT_VERB = "limits what it may use:"
 
 
@@ -26,9 +32,14 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
         processes = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
         for kind, where, runs in claims.foreign_claims():
             if where in processes or any(_is_in_group(pid, where) for pid in list(processes.values())[:1]):
-                sentences.update(dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs))
+                sentences.update(
+                    dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs)
+                )
         addresses = {normalize_address(address) for _, address in place["addresses"]}
-        for topic, affected, verb in ((BLOCKED_TOPIC, links.blocked, "cuts links of"), (DEGRADED_TOPIC, links.degraded, "degrades links of")):
+        for topic, affected, verb in (
+            (BLOCKED_TOPIC, links.blocked, "cuts links of"),
+            (DEGRADED_TOPIC, links.degraded, "degrades links of"),
+        ):
             pairs = {pair for pair in affected if addresses & set(pair)}
             sentences.update(dict.fromkeys(f"another harness (run {run}) {verb} {node}" for run in links.runs_affecting(pairs, topic)))
     return list(sentences)

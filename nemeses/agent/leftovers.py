@@ -12,14 +12,14 @@ import signal
 
 from .clock import clocks, machine, vdso
 from .disks import volumes
-from .limits import cgroups, duty_cycle, legacy_marks, group_values, rlimits, scheduling
+from .limits import cgroups, duty_cycle, group_values, legacy_marks, rlimits, scheduling
 from .links.blackhole import remove_leftover_rules
 from .links.bridge_table import BridgeTable
 from .links.other_harnesses import OtherHarnesses
 from .links.receiver_table import InetTable
 from .network.nft import NftError
 from .processes import pauses
-from .processes.process import Process, is_stopped_by_signal, identify_process, namespace
+from .processes.process import Process, identify_process, is_stopped_by_signal, namespace
 from .processes.values import process_key
 from .quality.leftovers import heal_links
 from .undo.claims import Claims

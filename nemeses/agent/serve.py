@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .busy import set_slowdown, scale_timeout
+from .busy import scale_timeout, set_slowdown
 from .effects import DOWN_TOPIC, Effects
 from .errors import format_error
 from .leftovers import undo_effects

@@ -65,7 +65,9 @@ class Condition(NamedTuple):
     means: ScheduleEvent | CountCondition
 
 
-def parse_condition(text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Aliases] = ()) -> Condition:
+def parse_condition(
+    text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Aliases] = ()
+) -> Condition:
     """Parse a condition, or raise a UsageError that lists the valid forms.
 
     `lines` maps line names to indexes, and `total` is the number of lines. `nodes` is empty if they are not known yet, and `known` holds

@@ -12,24 +12,24 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.aliases import Aliases
 from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
+from splitbrain.harness.core.aliases import Aliases
+from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.conditions import FaultCondition
 from splitbrain.harness.core.protocols.fault import Fault, View
-from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane, Mechanism
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.nemeses.schedule.client_sides import may_block_clients
 from splitbrain.nemeses.schedule.conditions import required_facts
-from splitbrain.nemeses.schedule.random_values import OneOf, alternatives
 from splitbrain.nemeses.schedule.expand import generate_schedule, serialize_faults
 from splitbrain.nemeses.schedule.generator import schedule_generator, thread_name
-from splitbrain.nemeses.schedule.line import ScheduleContext, Line
-from splitbrain.nemeses.schedule.schedule_file import SHIPPED_FOLDER, read_lines, read_schedule, schedule_path
-from splitbrain.nemeses.schedule.opening import min_time_limit
-from splitbrain.nemeses.schedule.record import record_schedule
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext
 from splitbrain.nemeses.schedule.node_selectors import simplify_selector
+from splitbrain.nemeses.schedule.opening import min_time_limit
+from splitbrain.nemeses.schedule.random_values import OneOf, alternatives
+from splitbrain.nemeses.schedule.record import record_schedule
+from splitbrain.nemeses.schedule.schedule_file import SHIPPED_FOLDER, read_lines, read_schedule, schedule_path
 from splitbrain.nemeses.schedule.worker import NemesisWorker
-from splitbrain.nemeses.schedule.client_sides import may_block_clients
 
 DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the default mix
 
@@ -67,7 +67,9 @@ class ScheduleDriver:
         self.seed, self.time_limit_s, self.nodes = seed, time_limit_s, nodes
         mixed = any(name in DEFAULT_MIX_NAMES for name in nemesis)
         nemesis = [name for name in nemesis if name not in DEFAULT_MIX_NAMES]
-        instances = {name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *(own if schedule else ()), *nemesis])}
+        instances = {
+            name: find("faults", name)() for name in dict.fromkeys([*list_registered("faults"), *(own if schedule else ()), *nemesis])
+        }
         self.faults: dict[str, Fault] = {fault.name: fault for fault in instances.values()}
         kinds = [instances[name].name for name in nemesis]  # a name may be a user's file: ./frost.py:Frost
         availability = {name: _availability((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}

@@ -94,7 +94,11 @@ def _lines_for_fault(
         target, given = fault.draw(rng, nodes, failover_s)
         # A fault must not overlap itself, so leave a gap before its next start.
         max_duration = min(0.75 * spacing, limit_s - at)
-        length = max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration) if getattr(fault, "long", False) else _sample_duration(rng, failover_s)
+        length = (
+            max(MIN_DURATION_S, rng.uniform(0.5, 1.0) * max_duration)
+            if getattr(fault, "long", False)
+            else _sample_duration(rng, failover_s)
+        )
         duration = None if getattr(fault, "instant", False) else round(min(max_duration, length), 3)
         lines.append(Line(fault.name, (round(at, 3),), target, parse_parameters(fault, given, "drawn", failover_s), duration))
         at += spacing * rng.uniform(0.8, 1.2)

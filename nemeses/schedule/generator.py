@@ -91,7 +91,9 @@ class ScheduleGenerator(Generator):
             return op, self._with_state(number, state._replace(mode=HEALING, seen=-1))
         injection = line.injection(state.turn)
         value = {"line": number, "target": injection.target, "params": dict(injection.params), **({"name": line.name} if line.name else {})}
-        return Op(-1, time, thread_name(number), INVOKE, line.fault, value), self._with_state(number, state._replace(mode=INJECTING, seen=-1))
+        return Op(-1, time, thread_name(number), INVOKE, line.fault, value), self._with_state(
+            number, state._replace(mode=INJECTING, seen=-1)
+        )
 
     def update(self, ctx: Context, event: Op) -> Generator:
         if isinstance(event.process, int):

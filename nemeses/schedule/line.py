@@ -1,8 +1,8 @@
 """Parses and validates one line of a schedule: which fault affects which nodes, when, and for how long.
 
 Files, mixes and `splitbrain fault` all produce lines. They are all checked here, so that every error message names the line and its key.
-The parts are parsed by `parameters.py` (a fault's own keys), `conditions.py` (`when` and `until`), `targets.py` (node selectors) and
-`draws.py` (random values).
+The parts are parsed by `parameters.py` (a fault's own keys), `conditions.py` (`when` and `until`), `node_selectors.py` (node selectors) and
+`random_values.py` (random values).
 
 Times count from the start of the fault phase. A line begins at a given time, at intervals, or on a condition. Without `for` and `until`,
 its fault lasts until the end of the run.
@@ -21,8 +21,8 @@ from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.nemeses.schedule import node_selectors
 from splitbrain.nemeses.schedule.conditions import Condition, parse_condition
-from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, sample_value, parse_alternatives, parse_time_or_range
-from splitbrain.nemeses.schedule.parameters import check_selection, canonicalize_parameter, parse_parameters
+from splitbrain.nemeses.schedule.parameters import canonicalize_parameter, check_selection, parse_parameters
+from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, parse_alternatives, parse_time_or_range, sample_value
 from splitbrain.nemeses.schedule.times import is_time, parse_seconds
 
 COMMON_KEYS = ("name", "at", "every", "when", "after", "from", "until", "times", "fault", "target", "for")
@@ -187,7 +187,9 @@ def _parse_until(raw: Mapping[str, Any], where: str, frame: ScheduleContext) -> 
     return min([frame.time_limit_s, *times]), texts
 
 
-def _start_times(raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: ScheduleContext, rng: Random) -> tuple[float, ...]:
+def _start_times(
+    raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: ScheduleContext, rng: Random
+) -> tuple[float, ...]:
     if "at" in raw:
         return (float(sample_value(parse_time_or_range(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
     every = parse_time_or_range(raw["every"], frame.failover_s, f"{where}: every")

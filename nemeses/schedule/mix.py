@@ -26,9 +26,9 @@ import msgspec
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS as BETWEEN_NODES
-from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_range
-from splitbrain.nemeses.schedule.line import ScheduleContext, Line, read_line
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, read_line
 from splitbrain.nemeses.schedule.opening import OPENING_SELECTOR, choose_opening, min_time_limit, opening_length
+from splitbrain.nemeses.schedule.random_values import ValueRange, parse_time_or_range
 from splitbrain.nemeses.schedule.times import parse_seconds
 
 MAX_QUIET_FRACTION = 0.2
@@ -63,7 +63,9 @@ def generate_mix(data: Mapping[str, Any], where: str, frame: ScheduleContext, fi
     opening = choose_opening(frame.faults[kind.raw["fault"]] for kind in kinds) if mix.get("failover") and frame.elections else None
     if opening is not None and frame.time_limit_s >= min_time_limit(frame.failover_s):
         length = opening_length(frame.failover_s)
-        lines.append(_make_line({"fault": opening.name, "target": OPENING_SELECTOR, "at": round(at, 3), "for": length}, where, first, frame))
+        lines.append(
+            _make_line({"fault": opening.name, "target": OPENING_SELECTOR, "at": round(at, 3), "for": length}, where, first, frame)
+        )
         at += length + gap.low
     while kinds and at + MIN_DURATION_S <= frame.time_limit_s:
         kind = _choose_entry(kinds, rng)
@@ -101,7 +103,9 @@ def _for_one_node(kinds: Sequence[_MixEntry], frame: ScheduleContext) -> list[_M
     """Return the entries that need no second node, plus a `clients` fault with the total weight of the partitions."""
     single_node = [kind for kind in kinds if frame.faults[kind.raw["fault"]].effect.partition(":")[0] not in BETWEEN_NODES]
     weight = sum(kind.weight for kind in kinds if kind.raw["fault"] == "partition")
-    return [*single_node, _MixEntry(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
+    return (
+        [*single_node, _MixEntry(weight, "links", {"fault": "clients", "target": "one", "lost": "both|answers"})] if weight else single_node
+    )
 
 
 def _overlap_timing(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:

@@ -11,7 +11,7 @@ It has these forms:
     others of A                         all nodes except A
     one of A                            that many of A, as in "one of others of NAME"
 
-Nodes may also be given by the user's own names (`called.py`), which `canonicalize_selector` replaces first.
+Nodes may also be given by the user's own names (`aliases.py`), which `canonicalize_selector` replaces first.
 """
 
 from __future__ import annotations
@@ -21,10 +21,10 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.aliases import Aliases, normalize_name, resolve_name
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.nemeses.shared.partition_shapes import majority
 
 PRIMARY_QUERY_TIMEOUT_S = 2.0  # a paused node does not answer
@@ -38,7 +38,17 @@ SIZES: Mapping[str, Callable[[int], int]] = {
 }
 PRIMARIES = ("primary", "primary-or-one")
 UNION_SEPARATOR = re.compile(r"\s+and\s+|\s*,\s*")
-SELECTOR_FORMS = (*SIZES, "any", *PRIMARIES, "role:NAME", "a node's name", "a list of names", "others of SPEC", "one of SPEC", "a line's name")
+SELECTOR_FORMS = (
+    *SIZES,
+    "any",
+    *PRIMARIES,
+    "role:NAME",
+    "a node's name",
+    "a list of names",
+    "others of SPEC",
+    "one of SPEC",
+    "a line's name",
+)
 
 
 class NoNodesSelected(Exception):

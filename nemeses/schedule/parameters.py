@@ -13,11 +13,19 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients, is_client_group, node_of_clients
 from splitbrain.harness.core.aliases import Aliases, resolve_name
-from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, clients_of, involves_clients, node_of_clients, is_client_group
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault import Fault
-from splitbrain.nemeses.schedule.random_values import OneOf, ValueRange, alternatives, upper_bound, parse_number_or_range, parse_alternatives, parse_time_or_range
+from splitbrain.nemeses.schedule.random_values import (
+    OneOf,
+    ValueRange,
+    alternatives,
+    parse_alternatives,
+    parse_number_or_range,
+    parse_time_or_range,
+    upper_bound,
+)
 
 
 def parse_parameters(fault: Fault, given: Mapping[str, Any], where: str, failover_s: float, nodes: Sequence[str] = ()) -> dict[str, Any]:

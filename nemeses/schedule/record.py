@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.fault import Fault
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.nemeses.schedule.times import parse_seconds, format_time
+from splitbrain.harness.core.protocols.fault import Fault
+from splitbrain.nemeses.schedule.times import format_time, parse_seconds
 
 
 def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault]) -> str:
@@ -45,7 +45,9 @@ def _has_run(failed: Op) -> bool:
 
 
 def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
-    times = {key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())}  # no default is given in T
+    times = {
+        key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())
+    }  # no default is given in T
     defaults = {**fault.params, **times}
     evidence = done.value.get("evidence")
     # random choices that the fault made during the injection

@@ -17,7 +17,7 @@ import msgspec
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.store.toml_file import load_toml
 from splitbrain.nemeses.schedule import node_selectors
-from splitbrain.nemeses.schedule.line import ScheduleContext, Line, read_line
+from splitbrain.nemeses.schedule.line import Line, ScheduleContext, read_line
 from splitbrain.nemeses.schedule.mix import generate_mix
 
 TOP_LEVEL_KEYS = ("says", "drawn", "line", "mix", "kind")
@@ -69,7 +69,13 @@ def read_lines(lines: Sequence[Mapping[str, Any]], where: str, frame: ScheduleCo
         if (name := raw.get("name")) is None:
             continue
         location = locations[number]
-        if not isinstance(name, str) or not NAME_PATTERN.fullmatch(name) or node_selectors.is_keyword(name) or name in frame.nodes or name == "line":
+        if (
+            not isinstance(name, str)
+            or not NAME_PATTERN.fullmatch(name)
+            or node_selectors.is_keyword(name)
+            or name in frame.nodes
+            or name == "line"
+        ):
             raise UsageError(f"{location}: a line cannot be called {name!r}", way_out="use a word that is neither a node nor a node spec")
         if name in names:
             raise UsageError(f"{location}: a line before it is called {name!r} too", way_out="name each line differently")

@@ -12,14 +12,14 @@ from collections.abc import Mapping
 from random import Random
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import SplitbrainError, Unsupported
-from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.fault import Fault, Outcome, View
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS, FaultPlane
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.run.interpreter import NEMESIS_TIMEOUT_S
-from splitbrain.nemeses.schedule.parameters import combination_error, works_without_selector
 from splitbrain.nemeses.schedule.node_selectors import NoNodesSelected, resolve_selector
+from splitbrain.nemeses.schedule.parameters import combination_error, works_without_selector
 
 
 class NemesisWorker:
@@ -61,7 +61,9 @@ class NemesisWorker:
         fault, request = self.faults[op.f], op.value
         self._repetition += 1
         view = self.view._replace(rng=Random(f"{self.seed} {request['line']} {self._repetition}"))
-        if fault.effect.partition(":")[0] not in LINK_EFFECTS:  # this is not a link fault, so nodes without their own links are eligible too
+        if (
+            fault.effect.partition(":")[0] not in LINK_EFFECTS
+        ):  # this is not a link fault, so nodes without their own links are eligible too
             view = view._replace(linkless=frozenset())
         targets: list[str] = []
         try:

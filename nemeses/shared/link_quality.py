@@ -30,7 +30,9 @@ def affected_pairs(targets: Sequence[str], params: Mapping[str, Any], nodes: Seq
     return partition_shapes.one_way(chosen, nodes) if params["direction"] == "out" else partition_shapes.one_way(nodes, chosen)
 
 
-async def degrade_links(plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View, **quality: float) -> Outcome:
+async def degrade_links(
+    plane: FaultPlane, token: str, targets: Sequence[str], params: Mapping[str, Any], view: View, **quality: float
+) -> Outcome:
     """Degrade the links to this quality. The fault counts as injected if a probe burst verifies it."""
     pairs = affected_pairs(targets, params, view.nodes)
     if not pairs:

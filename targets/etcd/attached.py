@@ -11,10 +11,10 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey, find_option_value
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient

@@ -16,8 +16,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp, RegisterTransactions
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp, RegisterTransactions
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.http_json import JsonConnection
 from splitbrain.targets.tls import build_context
@@ -93,7 +93,9 @@ class EtcdClient:
             done, written = _apply_micro_ops(micro_ops, values)
             if not written:
                 return done
-            compare = [{"key": encode_key(key), "result": "EQUAL", "target": "MOD", "mod_revision": revisions.get(key, "0")} for key in keys]
+            compare = [
+                {"key": encode_key(key), "result": "EQUAL", "target": "MOD", "mod_revision": revisions.get(key, "0")} for key in keys
+            ]
             puts = [{"requestPut": put_request(key, values[key])} for key in written]
             if (await self.call("kv/txn", {"compare": compare, "success": puts})).get("succeeded"):
                 return done

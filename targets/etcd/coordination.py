@@ -13,10 +13,10 @@ from base64 import b64decode
 from collections.abc import AsyncIterator, Mapping
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Ext, LeasedLock, Result
 from splitbrain.harness.core.errors import Compacted, Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext, LeasedLock, Result
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.etcd.client import EtcdClient, prefix_range, encode_key, put_request, decode_value
+from splitbrain.targets.etcd.client import EtcdClient, decode_value, encode_key, prefix_range, put_request
 
 LEASE_S = 2  # the shortest that etcd grants with its default timeouts
 LOCK_LOST_MESSAGE = "the lock is not held any more"

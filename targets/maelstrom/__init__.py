@@ -20,19 +20,19 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
+from splitbrain.harness.core.message import is_client
+from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom import launch
 from splitbrain.harness.maelstrom.caller import Caller, Net
 from splitbrain.harness.maelstrom.console import KINDS
 from splitbrain.harness.maelstrom.links import DISTRIBUTIONS, LinkQuality
-from splitbrain.harness.core.message import is_client
 from splitbrain.harness.maelstrom.network import MessageNetwork
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Target
-from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.maelstrom import client
 from splitbrain.targets.maelstrom.client import MaelstromClient
 from splitbrain.targets.maelstrom.partitions import sample_partitions

@@ -10,10 +10,10 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp
-from splitbrain.harness.maelstrom.caller import Caller, Net, Refused
 from splitbrain.harness.core.message import NO_KEY, PRECONDITION_FAILED
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext, MicroOp
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.harness.maelstrom.caller import Caller, Net, Refused
 
 _NUMBER = re.compile(r"\d+$")
 

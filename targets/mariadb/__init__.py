@@ -19,12 +19,12 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.targets.database import PASSWORD_OPTION, TIDY_TIMEOUT_S, Database
-from splitbrain.targets.mariadb import topology, detect, start, preflight, tables
-from splitbrain.targets.mariadb.replication_lag import find_lag
+from splitbrain.targets.mariadb import detect, preflight, start, tables, topology
 from splitbrain.targets.mariadb.client import DEFAULT_SYNC_WAIT, MariadbClient
+from splitbrain.targets.mariadb.connection import PORT, load_library
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.promises import PROMISES
-from splitbrain.targets.mariadb.connection import PORT, load_library as library
+from splitbrain.targets.mariadb.replication_lag import find_lag
 from splitbrain.targets.sql.client import APPENDS_OPTION, ISOLATION_LEVELS, schema_name
 from splitbrain.targets.tls import TLS_OPTIONS
 
@@ -43,7 +43,9 @@ class Mariadb(Database):
             "", "MariaDB only; on: a transaction may not change what others changed since its snapshot", ("", "on", "off")
         ),
         "wsrep_sync_wait": Option(None, "Galera: which statements wait until the member has caught up (default: 7; 0: none)", kind=int),
-        "group_replication_consistency": Option("before", "MySQL Group Replication: what a transaction waits for", GROUP_CONSISTENCY_LEVELS),
+        "group_replication_consistency": Option(
+            "before", "MySQL Group Replication: what a transaction waits for", GROUP_CONSISTENCY_LEVELS
+        ),
         "flush": Option(1, "innodb_flush_log_at_trx_commit; 0 loses writes when a server is killed, 2 when power is cut", (0, 1, 2)),
         "reads": Option("primary", "any: what only reads goes to the client's own node, where a replica is behind", ("primary", "any")),
         "appends": APPENDS_OPTION,
@@ -60,7 +62,7 @@ class Mariadb(Database):
     settle_s: float = 2.0
 
     client_type = MariadbClient
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_mariadb)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_mariadb)

@@ -13,13 +13,13 @@ import json
 from collections.abc import Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.mariadb import topology, tables
+from splitbrain.targets.mariadb import tables, topology
+from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.variables import is_on, read_variables
-from splitbrain.targets.mariadb.connection import MariadbConnection
 from splitbrain.targets.sql.client import Connection, SqlClient, schema_name
 
 SESSION_OPTIONS = ("innodb_snapshot_isolation", "wsrep_sync_wait")  # options that every session gets, if they have a value

@@ -38,12 +38,15 @@ def detect_mariadb(container: Container) -> Instance | None:
     is_galera = GALERA_PORT in container.ports or bool(find_option_value(words, "--wsrep-cluster-address", "--wsrep_cluster_address"))
     default_port = PORT if PORT in container.ports else next((port for port in container.ports if port not in NON_CLIENT_PORTS), PORT)
     port = next(
-        (text for text in (find_option_value(words, "--port", "-P"), container.env.get("MYSQL_TCP_PORT", "")) if text.isdigit()), default_port
+        (text for text in (find_option_value(words, "--port", "-P"), container.env.get("MYSQL_TCP_PORT", "")) if text.isdigit()),
+        default_port,
     )
     is_mysql = argv[0].endswith("mysqld") and not any(name.startswith("MARIADB") for name in container.env) and not is_galera
     return Instance(
         "MySQL" if is_mysql else "MariaDB",
-        BOOTSTRAP_ROLE if any(word in BOOTSTRAP_FLAGS for word in container.words()) or container.env.get(BITNAMI_BOOTSTRAP_VAR) == "yes" else "",
+        BOOTSTRAP_ROLE
+        if any(word in BOOTSTRAP_FLAGS for word in container.words()) or container.env.get(BITNAMI_BOOTSTRAP_VAR) == "yes"
+        else "",
         ports={"client": int(port)},
         options={**_find_login(container.env), **({"topology": "galera"} if is_galera else {})},
     )
@@ -52,7 +55,9 @@ def detect_mariadb(container: Container) -> Instance | None:
 def _find_login(env: Any) -> dict[str, str]:
     password = first_env(env, ROOT_PASSWORD_VARS)
     app_logins: Sequence[tuple[str, str]] = [(env[user], env.get(password_var, "")) for user, password_var in LOGIN_VARS if env.get(user)]
-    root_works = password and not first_env(env, RANDOM_ROOT_PASSWORD_VARS) and first_env(env, ROOT_HOST_VARS) not in ("localhost", "127.0.0.1")
+    root_works = (
+        password and not first_env(env, RANDOM_ROOT_PASSWORD_VARS) and first_env(env, ROOT_HOST_VARS) not in ("localhost", "127.0.0.1")
+    )
     if root_works or not app_logins:
         return {"user": "root", "password": password}
     database = first_env(env, DATABASE_VARS)

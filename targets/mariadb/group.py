@@ -10,11 +10,13 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import Definite
-from splitbrain.targets.mariadb.variables import is_on, read_variables
 from splitbrain.targets.mariadb.connection import MariadbConnection
+from splitbrain.targets.mariadb.variables import is_on, read_variables
 
 MEMBERS_SQL = "select member_id = @@server_uuid, member_state from performance_schema.replication_group_members"
-FAILURE_DETECTION_S = 5.0  # before the expel timeout begins: https://dev.mysql.com/doc/refman/8.4/en/group-replication-responses-failure-expel.html
+FAILURE_DETECTION_S = (
+    5.0  # before the expel timeout begins: https://dev.mysql.com/doc/refman/8.4/en/group-replication-responses-failure-expel.html
+)
 
 
 class Member(NamedTuple):

@@ -17,11 +17,11 @@ from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.mariadb.client import configure_session
-from splitbrain.targets.mariadb.group import Member, read_member
-from splitbrain.targets.mariadb.topology import read_galera_status, read_replica_status, connect
-from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
-from splitbrain.targets.mariadb.variables import is_on, normalize, read_variables
 from splitbrain.targets.mariadb.connection import MariadbConnection
+from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
+from splitbrain.targets.mariadb.group import Member, read_member
+from splitbrain.targets.mariadb.topology import connect, read_galera_status, read_replica_status
+from splitbrain.targets.mariadb.variables import is_on, normalize, read_variables
 from splitbrain.targets.preflight_errors import AccessError
 from splitbrain.targets.sql.client import SCHEMA_PREFIX
 from splitbrain.targets.sql.tls import explain_tls_error
@@ -97,7 +97,9 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
     candidate_faults = ("partition", "pause") if is_group else ("partition", "pause", "kill")  # a fully stopped group may not come back
     destructive = (
-        _find_destructive_faults([states[node.name] for node in primaries], is_group, [node for node in site.nodes if _is_bootstrap_node(node)])
+        _find_destructive_faults(
+            [states[node.name] for node in primaries], is_group, [node for node in site.nodes if _is_bootstrap_node(node)]
+        )
         if existing_data
         else {}
     )
@@ -244,7 +246,9 @@ def _find_destructive_faults(primaries: Sequence[ServerState], is_group: bool, b
             STOPPING_FAULTS, f"{display_names(bootstrap_nodes)} begins a new cluster at each start, and does not come back to this one"
         )
     if any(each.flush == 0 for each in primaries):
-        found |= dict.fromkeys((*STOPPING_FAULTS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second")
+        found |= dict.fromkeys(
+            (*STOPPING_FAULTS, "power"), "innodb_flush_log_at_trx_commit is 0: a server that is ended forgets its last second"
+        )
     if any(each.flush != 1 or (each.logs and not each.syncs_log) for each in primaries):
         found["power"] = "commits do not wait for the disk: a power cut loses the last ones (innodb_flush_log_at_trx_commit, sync_binlog)"
     if not all(each.whole_pages for each in primaries):

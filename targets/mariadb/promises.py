@@ -11,9 +11,14 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.targets.sql.client import OVERWRITTEN_APPENDS_NOTE, STALE_READ_SUBJECTS
 
 MARIADB_URL = "https://mariadb.com/docs/server/reference/sql-statements/administrative-sql-statements/set-commands/set-transaction"
-GALERA_URL = "https://mariadb.com/docs/galera-cluster/reference/mariadb-galera-cluster-known-limitations#consistency-and-isolation-anomalies"
+GALERA_URL = (
+    "https://mariadb.com/docs/galera-cluster/reference/mariadb-galera-cluster-known-limitations#consistency-and-isolation-anomalies"
+)
 MYSQL_URL = "https://dev.mysql.com/doc/refman/en"
-ISOLATION_LEVELS_URL, CONSISTENT_READ_URL = f"{MYSQL_URL}/innodb-transaction-isolation-levels.html", f"{MYSQL_URL}/innodb-consistent-read.html"
+ISOLATION_LEVELS_URL, CONSISTENT_READ_URL = (
+    f"{MYSQL_URL}/innodb-transaction-isolation-levels.html",
+    f"{MYSQL_URL}/innodb-consistent-read.html",
+)
 GROUP_CONSISTENCY_URL = f"{MYSQL_URL}/group-replication-configuring-consistency-guarantees.html"
 REPEATABLE, SERIALIZABLE = {"isolation": "repeatable-read"}, {"isolation": "serializable"}
 IN_MYSQL, IN_MARIADB = {"product": "mysql"}, {"product": "mariadb"}
@@ -30,8 +35,20 @@ LATEST_ROWS_NOTE = (
 
 PROMISES = (
     Promise("list-append", "read-uncommitted", CONSISTENT_READ_URL, OVERWRITTEN_APPENDS_NOTE, {**IN_MYSQL, **OVERWRITES}),
-    Promise("list-append", "read-uncommitted", f"{MARIADB_URL}#traditional-locking-behavior", OVERWRITTEN_APPENDS_NOTE, {**IN_MARIADB, **OVERWRITES}),
-    Promise("long-fork", "snapshot-isolation", CONSISTENT_READ_URL, ONE_SNAPSHOT_NOTE, {**IN_MYSQL, **REPEATABLE, **ONE_WRITER, "reads": "primary"}),
+    Promise(
+        "list-append",
+        "read-uncommitted",
+        f"{MARIADB_URL}#traditional-locking-behavior",
+        OVERWRITTEN_APPENDS_NOTE,
+        {**IN_MARIADB, **OVERWRITES},
+    ),
+    Promise(
+        "long-fork",
+        "snapshot-isolation",
+        CONSISTENT_READ_URL,
+        ONE_SNAPSHOT_NOTE,
+        {**IN_MYSQL, **REPEATABLE, **ONE_WRITER, "reads": "primary"},
+    ),
     Promise(
         "long-fork",
         "snapshot-isolation",
@@ -62,7 +79,9 @@ PROMISES = (
         "reads that change after a write. Isolation levels hold on one server. For more: -o isolation=serializable -o reads=primary.",
         IN_MYSQL,
     ),
-    Promise(TRANSACTIONS, "serializable", f"{MARIADB_URL}#serializable", SHARED_LOCKS_NOTE, {**IN_MARIADB, **SERIALIZABLE, "reads": "primary"}),
+    Promise(
+        TRANSACTIONS, "serializable", f"{MARIADB_URL}#serializable", SHARED_LOCKS_NOTE, {**IN_MARIADB, **SERIALIZABLE, "reads": "primary"}
+    ),
     Promise(
         TRANSACTIONS,
         "snapshot-isolation",
@@ -117,7 +136,13 @@ PROMISES = (
         "With group_replication_consistency=BEFORE a transaction waits for all that precede it.",
         {"cluster": ("single-primary", "multi-primary")},
     ),
-    Promise(STALE_READ_SUBJECTS, "eventual-consistency", CONSISTENT_READ_URL, "A replica's snapshot has only what it has applied.", {**IN_MYSQL, **AT_REPLICAS}),
+    Promise(
+        STALE_READ_SUBJECTS,
+        "eventual-consistency",
+        CONSISTENT_READ_URL,
+        "A replica's snapshot has only what it has applied.",
+        {**IN_MYSQL, **AT_REPLICAS},
+    ),
     Promise(OBJECTS, "linearizable", CONSISTENT_READ_URL, LATEST_ROWS_NOTE, IN_MYSQL),
     Promise(STALE_READ_SUBJECTS, "eventual-consistency", MARIADB_URL, "A replica's snapshot has only what it has applied.", AT_REPLICAS),
     Promise(OBJECTS, "linearizable", MARIADB_URL, LATEST_ROWS_NOTE),

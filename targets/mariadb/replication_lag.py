@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.mariadb import topology, tables
+from splitbrain.targets.mariadb import tables, topology
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.sql.client import schema_name
 

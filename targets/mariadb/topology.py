@@ -13,9 +13,9 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
+from splitbrain.targets.mariadb.connection import PORT, MariadbConnection
 from splitbrain.targets.mariadb.group import read_member
 from splitbrain.targets.mariadb.variables import is_on
-from splitbrain.targets.mariadb.connection import PORT, MariadbConnection
 
 ROLE_TIMEOUT_S = 1.0  # short, because paused or partitioned nodes do not answer
 ER_PARSE_ERROR, ER_ACCESS_DENIED = "1064", "1227"  # error codes: unknown statement, missing privilege

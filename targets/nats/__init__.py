@@ -19,10 +19,10 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site
 from splitbrain.targets.database import PASSWORD_OPTION, REQUEST_ERRORS, Database
-from splitbrain.targets.nats import topology, detect, start, streams, preflight
+from splitbrain.targets.nats import detect, preflight, start, streams, topology
 from splitbrain.targets.nats.client import NatsClient
+from splitbrain.targets.nats.connection import load_library
 from splitbrain.targets.nats.members import NatsMembers
-from splitbrain.targets.nats.connection import load_library as library
 from splitbrain.targets.tls import TLS_OPTIONS
 
 GUARANTEES_URL = "https://docs.nats.io/nats-concepts/jetstream#persistent-and-consistent-distributed-storage"
@@ -76,7 +76,7 @@ class Nats(Database):
 
     client_type = NatsClient
     fully_replicated = False
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_nats)
     inspect_system = staticmethod(preflight.inspect_nats)
     find_primaries = staticmethod(topology.find_stream_leaders)

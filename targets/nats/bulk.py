@@ -19,8 +19,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.targets.nats.reader import create_push_consumer, delete_consumer, parse_sequence_numbers
 from splitbrain.targets.nats.connection import NatsConnection
+from splitbrain.targets.nats.reader import create_push_consumer, delete_consumer, parse_sequence_numbers
 from splitbrain.targets.tls import build_context
 
 READ_CHUNK_BYTES, BUFFER_BYTES = 1 << 20, 1 << 21

@@ -13,13 +13,13 @@ import json
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext
+from splitbrain.targets.nats.connection import ConnectionClosed, Refused
 from splitbrain.targets.nats.logs import Logs
 from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.nats.sets import Sets
 from splitbrain.targets.nats.streams import to_subject_token
-from splitbrain.targets.nats.connection import ConnectionClosed, Refused
 
 WRONG_LAST_SEQUENCE_CODES = (10071, 10164)
 
@@ -72,7 +72,9 @@ class NatsClient(Sets, Queues, Logs):
 
     async def _read_from_any_replica(self, key: str) -> Any:
         """Return a key's value from any server that has a replica of the bucket."""
-        reply = await self.connection.ask(f"$JS.API.DIRECT.GET.{await self.ensure_stream('values')}.{self.subject('values', to_subject_token(key))}")
+        reply = await self.connection.ask(
+            f"$JS.API.DIRECT.GET.{await self.ensure_stream('values')}.{self.subject('values', to_subject_token(key))}"
+        )
         status = (reply.headers or {}).get("Status")
         if status not in (None, "404"):
             raise Definite(f"refused with status {status}")

@@ -12,13 +12,13 @@ from collections.abc import AsyncIterator, Sequence
 from typing import Any
 from urllib.parse import unquote
 
-from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.nats.run_streams import RunStreams
-from splitbrain.targets.nats.reader import StreamReader
-from splitbrain.targets.nats.streams import to_subject_token
 from splitbrain.targets.nats.connection import ConnectionClosed
+from splitbrain.targets.nats.reader import StreamReader
+from splitbrain.targets.nats.run_streams import RunStreams
+from splitbrain.targets.nats.streams import to_subject_token
 
 GROUP_POLL_WAIT_S = 0.05
 

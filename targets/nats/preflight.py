@@ -12,15 +12,15 @@ import socket
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, serving_nodes
 from splitbrain.targets.nats import streams
-from splitbrain.targets.nats.topology import PORT, read_server_info, connect
 from splitbrain.targets.nats.connection import Refused
+from splitbrain.targets.nats.topology import PORT, connect, read_server_info
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
 from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, uses_tls
 

@@ -16,12 +16,12 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.targets.nats import run_streams
+from splitbrain.targets.nats.connection import ConnectionClosed
 from splitbrain.targets.nats.run_streams import RunStreams
 from splitbrain.targets.nats.streams import to_subject_token
-from splitbrain.targets.nats.connection import ConnectionClosed
 
 FETCH_WAIT_S = 0.1
 FETCH_TIME_SHARE = 0.7  # of an operation's timeout; the rest is for the acknowledgement

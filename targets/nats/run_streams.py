@@ -12,8 +12,8 @@ from typing import Any
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.nats import streams
+from splitbrain.targets.nats.connection import NOT_FOUND_CODES, NS_PER_S, NatsConnection, Refused
 from splitbrain.targets.nats.topology import PORT
-from splitbrain.targets.nats.connection import NOT_FOUND_CODES, NS_PER_S, Refused, NatsConnection
 
 MESSAGE_NOT_FOUND = 10037
 ACK_WAIT_S = 2.0  # an unacknowledged message is redelivered after this long

@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.targets.nats.bulk import BulkReader
 from splitbrain.targets.nats.run_streams import RunStreams
-from splitbrain.targets.nats.topology import read_server_info
 from splitbrain.targets.nats.streams import to_subject_token
+from splitbrain.targets.nats.topology import read_server_info
 
 MARKER_TOKEN = "last"  # the last subject token of a marker, which only says how far to read
 MAX_PLACEMENT_ATTEMPTS = 8  # to get a consumer on the client's own server

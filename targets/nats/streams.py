@@ -17,7 +17,7 @@ from urllib.parse import quote
 
 from splitbrain.harness.core.protocols.target import Site
 from splitbrain.targets.database import serving_nodes
-from splitbrain.targets.nats.connection import Refused, NatsConnection
+from splitbrain.targets.nats.connection import NatsConnection, Refused
 
 STREAM_PREFIX = "splitbrain-"  # in the name of every stream that a run creates
 MAX_REPLICAS = 5

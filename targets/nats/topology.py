@@ -15,7 +15,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import filter_servers, opening
 from splitbrain.targets.nats import streams
-from splitbrain.targets.nats.connection import Refused, NatsConnection, read_info_message
+from splitbrain.targets.nats.connection import NatsConnection, Refused, read_info_message
 
 PORT, ROUTES_PORT = 4222, 6222
 ROLE_TIMEOUT_S = 0.5  # short, because paused or isolated nodes do not answer
@@ -51,6 +51,8 @@ async def find_stream_leaders(site: Site, options: Mapping[str, Any]) -> list[No
     async def is_primary(access: Access) -> bool:
         name = (await read_server_info(access))["server_name"]
         async with connect(access) as connection:
-            return any(each.get("cluster", {}).get("leader", name) == name for each in (await describe_run_streams(connection, site.run_id))[0])
+            return any(
+                each.get("cluster", {}).get("leader", name) == name for each in (await describe_run_streams(connection, site.run_id))[0]
+            )
 
     return await filter_servers(site, options, ROLE_TIMEOUT_S, is_primary)

@@ -17,8 +17,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Quorum, Recipe, Service, Site, Target
 from splitbrain.targets.order_service.app.database import RedisError

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Ext
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.order_service.app.database import Command, RedisError, read_reply, encode_command
+from splitbrain.targets.order_service.app.database import Command, RedisError, encode_command, read_reply
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
 
 

@@ -19,10 +19,10 @@ from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe
 from splitbrain.targets.database import PASSWORD_OPTION, Database
-from splitbrain.targets.postgres import topology, detect, start, preflight, tables
+from splitbrain.targets.postgres import detect, preflight, start, tables, topology
 from splitbrain.targets.postgres.client import PostgresClient
+from splitbrain.targets.postgres.connection import PORT, load_library
 from splitbrain.targets.postgres.promises import PROMISES
-from splitbrain.targets.postgres.connection import PORT, load_library as library
 from splitbrain.targets.sql.client import APPENDS_OPTION, ISOLATION_LEVELS, schema_name
 from splitbrain.targets.tls import TLS_OPTIONS
 
@@ -39,7 +39,9 @@ class Postgres(Database):
         "reads": Option("primary", "any: what only reads goes to the client's own node, where a standby is behind", ("primary", "any")),
         "appends": APPENDS_OPTION,
         "replication": Option("asynchronous", "how the other nodes follow n1", start.REPLICATION_MODES),
-        "commit": Option("on", "synchronous_commit: what a commit waits for; mixed: on and off, by turns of the clients", start.COMMIT_MODES),
+        "commit": Option(
+            "on", "synchronous_commit: what a commit waits for; mixed: on and off, by turns of the clients", start.COMMIT_MODES
+        ),
         "fsync": Option(True, "false: a power cut may lose everything"),
         "user": Option("", "who logs in; postgres if nothing is said"),
         "password": PASSWORD_OPTION,
@@ -53,7 +55,7 @@ class Postgres(Database):
     settle_s: float = 1.0
 
     client_type = PostgresClient
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_postgres)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_postgres)

@@ -14,9 +14,9 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.postgres.topology import find_primaries, new_connection
-from splitbrain.targets.postgres.tables import ADVISORY_LOCK_ID, create_tables, select_schema
 from splitbrain.targets.postgres.connection import PostgresConnection
+from splitbrain.targets.postgres.tables import ADVISORY_LOCK_ID, create_tables, select_schema
+from splitbrain.targets.postgres.topology import find_primaries, new_connection
 from splitbrain.targets.sql.client import Connection, SqlClient, schema_name
 from splitbrain.targets.sql.objects import Rows
 

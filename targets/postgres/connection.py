@@ -44,7 +44,17 @@ DEFINITE_ERRORS: Mapping[str, tuple[str, str]] = {  # SQLSTATE or its class -> (
 """Deliberately missing: 08 (the connection is lost), 40003 (completion unknown), 57P01 and 57P02 (the server ends, perhaps after the
 commit), 58 and XX (errors of the system and of the server itself)."""
 DEFINITE_COMMIT_ERRORS = ("40001", "40002", "40P01", "23")  # the only answers to COMMIT that the manual describes as a rollback
-DEFINITE_AUTOCOMMIT_ERRORS = ("0A", "22", "25", "28", "3D", "3F", "42", "55P03", *DEFINITE_COMMIT_ERRORS)  # raised before a single statement commits
+DEFINITE_AUTOCOMMIT_ERRORS = (
+    "0A",
+    "22",
+    "25",
+    "28",
+    "3D",
+    "3F",
+    "42",
+    "55P03",
+    *DEFINITE_COMMIT_ERRORS,
+)  # raised before a single statement commits
 PORT = 5432
 
 
@@ -103,7 +113,14 @@ class PostgresConnection:
             rows, status = await self._await_with_timeout(self._execute(statement, values))
         except load_library().Error as error:
             self.broken = self.broken or bool(self._connection.broken)
-            raise classify_error(error, DEFINITE_COMMIT_ERRORS if statement == "commit" else tuple(DEFINITE_ERRORS) if self._in_block else DEFINITE_AUTOCOMMIT_ERRORS) from error
+            raise classify_error(
+                error,
+                DEFINITE_COMMIT_ERRORS
+                if statement == "commit"
+                else tuple(DEFINITE_ERRORS)
+                if self._in_block
+                else DEFINITE_AUTOCOMMIT_ERRORS,
+            ) from error
         if self._warning:
             raise Indefinite(f"done, with a warning: {self._warning}")
         if statement == "commit" and status != "COMMIT":

@@ -15,8 +15,8 @@ from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.postgres import patroni
-from splitbrain.targets.postgres.topology import ask
 from splitbrain.targets.postgres.tables import MAY_CREATE_SCHEMA, MAY_CREATE_TABLES
+from splitbrain.targets.postgres.topology import ask
 from splitbrain.targets.preflight_errors import AccessError
 from splitbrain.targets.sql.client import SCHEMA_PREFIX
 from splitbrain.targets.sql.tls import explain_tls_error
@@ -35,7 +35,9 @@ and n.nspname <> 'information_schema' and strpos(n.nspname, 'pg_') <> 1 and strp
 OTHER_CLIENTS_SQL = """select count(*) from pg_stat_activity where datid is not null and coalesce(backend_type, 'client backend') = 'client backend'
 and application_name <> 'splitbrain' and strpos(application_name, 'Patroni') <> 1"""
 CHANGED_ROWS_SQL = "select coalesce(sum(tup_inserted + tup_updated + tup_deleted), 0)::bigint from pg_stat_database"
-OTHER_DATABASES_SQL = "select datname from pg_database where not datistemplate and datname not in ('postgres', current_database()) order by 1"
+OTHER_DATABASES_SQL = (
+    "select datname from pg_database where not datistemplate and datname not in ('postgres', current_database()) order by 1"
+)
 
 
 class ServerState(NamedTuple):
@@ -75,10 +77,16 @@ async def inspect_postgres(site: Site, options: Mapping[str, Any]) -> Survey:
     existing_data = await _describe_existing_data(primaries[0], site, options) if primaries else ""
     failover_manager = next((node.instance.role for node in nodes if node.instance is not None and node.instance.role), "")
     has_patroni = failover_manager == "patroni"  # only Patroni's settings are read
-    if has_patroni and await patroni.can_rejoin(nodes[0], site) and not (existing_data and await _has_other_writers(primaries[0], site, options)):
+    if (
+        has_patroni
+        and await patroni.can_rejoin(nodes[0], site)
+        and not (existing_data and await _has_other_writers(primaries[0], site, options))
+    ):
         failover_manager = ""  # a failover is harmless: nobody loses writes, and the old primary rejoins automatically
     destructive = (
-        _find_destructive_faults([states[node.name] for node in primaries], failover_manager) if existing_data or (has_patroni and failover_manager) else {}
+        _find_destructive_faults([states[node.name] for node in primaries], failover_manager)
+        if existing_data or (has_patroni and failover_manager)
+        else {}
     )
     return Survey(
         roles={name: "replica" if each.follows else "primary" for name, each in states.items()},
@@ -139,7 +147,9 @@ def _find_destructive_faults(primaries: Sequence[ServerState], failover_manager:
         reason = f"{failover_manager} then promotes a standby, and what the old primary has not passed on is gone"
         found = dict.fromkeys(("partition", "pause", *STOPPING_FAULTS), reason)
     if not all(each.waits for each in primaries):
-        found |= dict.fromkeys((*STOPPING_FAULTS, "power"), "synchronous_commit is off: a server that is ended forgets its last transactions")
+        found |= dict.fromkeys(
+            (*STOPPING_FAULTS, "power"), "synchronous_commit is off: a server that is ended forgets its last transactions"
+        )
     if not all(each.syncs and each.whole_pages for each in primaries):
         found["power"] = "fsync or full_page_writes is off: after a power cut the database may be unusable"
     return found

@@ -42,7 +42,9 @@ async def create_tables(connection: Connection, name: str, prefix: str = "") -> 
     await connection.ask("select pg_advisory_lock(%s)", ADVISORY_LOCK_ID)
     try:
         if not (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
-            await connection.ask(("" if prefix else f"create schema {name};") + CREATE_TABLES_SQL.format(qualifier))  # one message is one transaction
+            await connection.ask(
+                ("" if prefix else f"create schema {name};") + CREATE_TABLES_SQL.format(qualifier)
+            )  # one message is one transaction
     finally:
         await connection.ask("select pg_advisory_unlock(%s)", ADVISORY_LOCK_ID)
 

@@ -162,7 +162,9 @@ CALLS: Mapping[str, list[Call]] = {
     "Log": LOG_CALLS,
     "TransactionalLog": [
         *LOG_CALLS,
-        Call("log_txn", [[["send", "{name}", 5]]], Expectation('[["send", the topic, [offset, 5]]]', lambda answer, _: answer[0][2][1] == 5)),
+        Call(
+            "log_txn", [[["send", "{name}", 5]]], Expectation('[["send", the topic, [offset, 5]]]', lambda answer, _: answer[0][2][1] == 5)
+        ),
     ],
     "UniqueIds": [
         Call("next_id", [], ANY),
@@ -176,5 +178,8 @@ CALLS: Mapping[str, list[Call]] = {
         Call("orders", [["{name}"]], Expectation("an object with the offer", lambda answer, context: context.name in answer)),
     ],
     "Replica": [Call("dump", ["{name}"], {})],
-    "ReplicatedRegister": [*REGISTER_CALLS, Call("dump", ["{name}"], Expectation("an object with one key", lambda answer, _: len(answer) == 1))],
+    "ReplicatedRegister": [
+        *REGISTER_CALLS,
+        Call("dump", ["{name}"], Expectation("an object with one key", lambda answer, _: len(answer) == 1)),
+    ],
 }

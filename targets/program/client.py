@@ -15,8 +15,8 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, ErrorTable, Result, methods
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.targets.program.process import MAX_ANSWER_BYTES, MAX_QUOTED_CHARS, ClientProcess, run_one_request

@@ -14,11 +14,11 @@ import time
 from collections.abc import AsyncIterator
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Result, client_of
 from splitbrain.harness.clusters.client_site import site_at_addresses
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Result, client_of
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.program.calls import CALLS, WRITE_METHODS, CallContext, Call, Expectation
+from splitbrain.targets.program.calls import CALLS, WRITE_METHODS, Call, CallContext, Expectation
 from splitbrain.targets.program.client import ProgramClient, build_client_class
 from splitbrain.targets.program.lossy_relay import LossyRelay
 
@@ -134,7 +134,8 @@ async def _check_lost_response(cls: type[ProgramClient], address: str, names: li
             capability_client = client_of(client, CAPABILITIES[found[0]])
             name = f"splitbrain-check-{secrets.token_hex(4)}"
             outcome = await _describe_outcome(
-                getattr(capability_client, found[1].method)(*_fill_placeholders(found[1].given, CallContext(name, f"{name}-2", None))), TIMEOUT_S
+                getattr(capability_client, found[1].method)(*_fill_placeholders(found[1].given, CallContext(name, f"{name}-2", None))),
+                TIMEOUT_S,
             )
         await client.close()
     if not relay.lost:

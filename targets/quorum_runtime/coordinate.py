@@ -20,7 +20,7 @@ from typing import Any
 
 from .cells import Cells
 from .levels import Plan
-from .quorum import QuorumRequest, Failure, NoQuorum, Replicas
+from .quorum import Failure, NoQuorum, QuorumRequest, Replicas
 
 BeforeWriting = Callable[[str, str, Any, float], Awaitable[None]]
 WhileWriting = Callable[[QuorumRequest, Plan, str, str, Any, float], None]

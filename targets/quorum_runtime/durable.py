@@ -77,7 +77,9 @@ class Log:
 
     async def append(self, *entries: Entry) -> None:
         """Return when the entries are on disk and applied, atomically. If the wait is cancelled, they stay in the log, as after a crash."""
-        texts = [encode_entries(entry) for entry in entries]  # encode here, so that an invalid entry fails alone, not with all others in its line
+        texts = [
+            encode_entries(entry) for entry in entries
+        ]  # encode here, so that an invalid entry fails alone, not with all others in its line
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self.waiting += [(entry, text, future) for entry, text in zip(entries, texts)]
         if self.flusher is None or self.flusher.done():
@@ -93,7 +95,9 @@ class Log:
         while self.waiting:
             batch, self.waiting = self.waiting, []
             try:
-                await asyncio.get_running_loop().run_in_executor(None, self._write, add_checksum(f"[{','.join(text for _, text, _ in batch)}]"))
+                await asyncio.get_running_loop().run_in_executor(
+                    None, self._write, add_checksum(f"[{','.join(text for _, text, _ in batch)}]")
+                )
             except OSError as error:  # after a failed sync the state on disk is unknown, so the node must stop
                 print(f"the log {self.disk.folder}/{self.name} cannot be written: {error}", file=sys.stderr, flush=True)
                 os._exit(1)

@@ -20,7 +20,7 @@ from typing import Any
 from .coordinate import CellsOfAnswer
 from .levels import Plan
 from .node import Node
-from .quorum import Answers, QuorumRequest, Failure, NoQuorum
+from .quorum import Answers, Failure, NoQuorum, QuorumRequest
 
 REPAIR_TIMEOUT_S = 1.0
 

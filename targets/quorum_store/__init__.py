@@ -26,8 +26,8 @@ from splitbrain.targets.quorum_runtime import program_files, start_command
 from splitbrain.targets.quorum_runtime.levels import nodes_for_key, replicas_for_level
 from splitbrain.targets.quorum_runtime.ring import Ring
 from splitbrain.targets.quorum_store.client import PORT, QuorumClient
-from splitbrain.targets.quorum_store.patterns import select_client, pattern_config
 from splitbrain.targets.quorum_store.patterns import options as pattern_options
+from splitbrain.targets.quorum_store.patterns import pattern_config, select_client
 
 SETTLED_ROUNDS = 6  # number of full repairs after which every difference has been repaired
 PATTERN_FOLDER = Path(__file__).parent / "node"

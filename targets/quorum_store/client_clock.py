@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from splitbrain.targets.quorum_runtime.intervals import Interval
-from splitbrain.targets.quorum_store.node.lines import Timeline, Measurement
+from splitbrain.targets.quorum_store.node.lines import Measurement, Timeline
 
 OPS_WITHOUT_CLOCK = frozenset({"read", "elements", "value", "siblings", "state", "events", "projection", "dump", "status"})  # need no clock
 

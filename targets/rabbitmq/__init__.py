@@ -15,14 +15,14 @@ from typing import Any, ClassVar
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.containers import Survey
+from splitbrain.harness.core.protocols.promise import OBJECTS, Promise
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site, Target
 from splitbrain.targets.database import PASSWORD_OPTION, Database
-from splitbrain.targets.rabbitmq import topology, detect, start, preflight
+from splitbrain.targets.rabbitmq import detect, preflight, start, topology
 from splitbrain.targets.rabbitmq.client import Publisher, QueueRegistry, RabbitClient
+from splitbrain.targets.rabbitmq.connection import DOCS_URL, load_library
 from splitbrain.targets.rabbitmq.streams import StreamClient
-from splitbrain.targets.rabbitmq.connection import DOCS_URL, load_library as library
 from splitbrain.targets.tls import TLS_OPTIONS
 
 MAX_QUEUES_CHECKED = 10  # the most recent queues, which must be available before the final reads
@@ -66,8 +66,12 @@ class RabbitMQ(Database):
     name: ClassVar[str] = "rabbitmq"
     title: ClassVar[str] = "RabbitMQ: queues with publisher confirms and acknowledged deliveries, streams, sets of messages"
     options: ClassVar[Mapping[str, Option]] = {
-        "queue": Option("quorum", "mirrored: classic ones on each node, until version 4; stream: for workloads log and set", start.QUEUE_KINDS),
-        "partitions": Option("pause_minority", "cluster_partition_handling: what nodes do that lost each other", start.PARTITION_HANDLING_MODES),
+        "queue": Option(
+            "quorum", "mirrored: classic ones on each node, until version 4; stream: for workloads log and set", start.QUEUE_KINDS
+        ),
+        "partitions": Option(
+            "pause_minority", "cluster_partition_handling: what nodes do that lost each other", start.PARTITION_HANDLING_MODES
+        ),
         "user": Option("", "who logs in; guest if nothing is said"),
         "password": PASSWORD_OPTION,
         "vhost": Option("", "the virtual host of the run's queues; / if nothing is said"),
@@ -81,7 +85,7 @@ class RabbitMQ(Database):
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     fully_replicated = False
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_rabbitmq)
     build_service = staticmethod(start.build_service)
     primaries = Target.primaries  # the harness recognises a system without primaries by this default method

@@ -13,12 +13,12 @@ from collections import defaultdict
 from collections.abc import Awaitable, Mapping
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import AckQueue, ErrorTable, Ext, Result
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 from splitbrain.targets.rabbitmq.contents import QueueContents
 from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, list_queue_name, new_connection
-from splitbrain.targets.rabbitmq.connection import Message, RabbitConnection
 
 T = TypeVar("T")
 QUEUE_TYPES: Mapping[str, str] = {"quorum": "quorum", "classic": "classic", "mirrored": "classic", "stream": "stream"}

@@ -89,7 +89,11 @@ class RabbitConnection:
             raise Definite(f"not sent: no connection within {self.timeout_s:g} s") from error
         except Exception as error:  # the library lets its dependencies' exceptions through
             self.abort()
-            reason = f"no virtual host {options.get('vhost') or '/'} for this user" if "Connection.OpenOk" in format_error(error) else format_error(error)
+            reason = (
+                f"no virtual host {options.get('vhost') or '/'} for this user"
+                if "Connection.OpenOk" in format_error(error)
+                else format_error(error)
+            )
             raise Definite(f"not sent: {reason}") from error
         self.server = {name: _to_text(value) for name, value in self._connection.server_properties.items()}
         return self

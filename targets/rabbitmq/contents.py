@@ -13,8 +13,8 @@ import time
 
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.rabbitmq.topology import new_connection
 from splitbrain.targets.rabbitmq.connection import Message
+from splitbrain.targets.rabbitmq.topology import new_connection
 
 END_MARKER_PREFIX = b"end of what was there: "
 POLL_INTERVAL_S = 0.01

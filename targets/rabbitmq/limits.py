@@ -16,7 +16,9 @@ from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX
 MIB = 1 << 20
 WARN_BELOW_BYTES = 128 * MIB
 HOUR_MS = 3_600_000
-MIN_SAFE_POLICY_VALUES: Mapping[str, int] = {  # policy key that drops messages -> the value below which a run is refused; above it, a warning
+MIN_SAFE_POLICY_VALUES: Mapping[
+    str, int
+] = {  # policy key that drops messages -> the value below which a run is refused; above it, a warning
     "message-ttl": HOUR_MS,
     "expires": HOUR_MS,
     "max-length": 100_000,
@@ -53,7 +55,9 @@ def add_limits(found: Survey, members: ApiRecords, policies: Sequence[ApiRecords
 def _describe_watermarks(member: Mapping[str, Any]) -> list[str]:
     free = {
         "memory": member["mem_limit"] - member["mem_used"] if _has_numbers(member, "mem_limit", "mem_used") else WARN_BELOW_BYTES,
-        "disk": member["disk_free"] - member["disk_free_limit"] if _has_numbers(member, "disk_free", "disk_free_limit") else WARN_BELOW_BYTES,
+        "disk": member["disk_free"] - member["disk_free_limit"]
+        if _has_numbers(member, "disk_free", "disk_free_limit")
+        else WARN_BELOW_BYTES,
     }
     return [
         f"{member['name']} is {left / MIB:.0f} MiB from its {resource} alarm: if a run's messages raise it, all publishers are blocked"
@@ -73,7 +77,9 @@ def _select_policy(policies: ApiRecords, options: Mapping[str, Any]) -> Mapping[
     matching = [
         policy
         for policy in policies
-        if policy["vhost"] == (options["vhost"] or "/") and policy["apply-to"] in ("all", "queues", kind) and _matches_run_queues(policy["pattern"])
+        if policy["vhost"] == (options["vhost"] or "/")
+        and policy["apply-to"] in ("all", "queues", kind)
+        and _matches_run_queues(policy["pattern"])
     ]
     return max(matching, key=lambda policy: policy["priority"], default=None)
 

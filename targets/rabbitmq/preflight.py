@@ -13,21 +13,23 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names, serving_nodes
-from splitbrain.targets.rabbitmq.limits import add_limits
-from splitbrain.targets.rabbitmq.topology import QUEUE_PREFIX, PORT, connect
 from splitbrain.targets.preflight_errors import AccessError, diagnose_no_answer
+from splitbrain.targets.rabbitmq.limits import add_limits
+from splitbrain.targets.rabbitmq.topology import PORT, QUEUE_PREFIX, connect
 
 QUERY_TIMEOUT_S = 3.0
 RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")
 ISOLATING_FAULTS = ("partition", "pause")
 MAX_FAULT_FAILOVER_TIMES = 4  # a run partitions or pauses a node for up to about this many times the failover time
 REPLICATED_QUEUE_TYPES = ("quorum", "stream")
-NODES_PATH = "/api/nodes?columns=name,running,partitions,net_ticktime,mem_alarm,disk_free_alarm,mem_used,mem_limit,disk_free,disk_free_limit"
+NODES_PATH = (
+    "/api/nodes?columns=name,running,partitions,net_ticktime,mem_alarm,disk_free_alarm,mem_used,mem_limit,disk_free,disk_free_limit"
+)
 POLICY_PATHS = ("/api/policies", "/api/operator-policies")
 QUEUES_PATH = "/api/queues?columns=name,type,durable,messages,messages_persistent,state"
 ApiResponse = list[dict[str, Any]]
@@ -40,13 +42,20 @@ async def inspect_rabbitmq(site: Site, options: Mapping[str, Any], failover_s: f
         zip([node.name for node in nodes], await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True)
     )
     versions = {name: each["version"] for name, each in properties.items()}
-    clusters, queues = await _query_management_api(nodes, site, options, NODES_PATH), await _query_management_api(nodes, site, options, QUEUES_PATH)
+    clusters, queues = (
+        await _query_management_api(nodes, site, options, NODES_PATH),
+        await _query_management_api(nodes, site, options, QUEUES_PATH),
+    )
     if len({frozenset(each["name"] for each in members) for members in clusters}) > 1:
         message = f"{display_names(nodes)} are clusters of their own, which know nothing of each other"
         raise UsageError(message, "nothing was touched", "test one: --service")
     if not clusters or not queues:
         existing_data = "queues that only its management plugin could count, which does not answer or refuses this user"
-        return Survey(versions=versions, holds=existing_data, losing=dict.fromkeys((*ISOLATING_FAULTS, *RESTARTING_FAULTS), "nobody knows what is in its queues"))
+        return Survey(
+            versions=versions,
+            holds=existing_data,
+            losing=dict.fromkeys((*ISOLATING_FAULTS, *RESTARTING_FAULTS), "nobody knows what is in its queues"),
+        )
     members, user_queues = clusters[0], [queue for queue in queues[0] if not queue["name"].startswith(QUEUE_PREFIX)]
     tick_s = min(float(each.get("net_ticktime") or 0) for each in members)
     destructive = _find_destructive_faults(user_queues, tick_s < MAX_FAULT_FAILOVER_TIMES * failover_s and len(members) > 1, tick_s)
@@ -77,7 +86,9 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
             raise AccessError(f"{node_name} refuses the login: {text}", "nothing was touched", hint) from error
         if "virtual host" in text:
             raise AccessError(f"{node_name}: {text}", "nothing was touched", "add -o vhost=NAME") from error
-        raise await diagnose_no_answer(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error) from error
+        raise await diagnose_no_answer(
+            Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error
+        ) from error
 
 
 async def _query_management_api(nodes: Sequence[Node], site: Site, options: Mapping[str, Any], path: str) -> list[ApiResponse]:
@@ -119,7 +130,9 @@ def _find_destructive_faults(queues: ApiResponse, splits: bool, tick_s: float) -
         found = dict.fromkeys(ISOLATING_FAULTS, reason)
     if any(not queue["durable"] for queue in queues):
         found |= dict.fromkeys(RESTARTING_FAULTS, "some of its queues are not durable: they are gone when their node restarts")
-    if any(queue.get("messages", 0) > queue.get("messages_persistent", 0) for queue in queues if queue["type"] not in REPLICATED_QUEUE_TYPES):
+    if any(
+        queue.get("messages", 0) > queue.get("messages_persistent", 0) for queue in queues if queue["type"] not in REPLICATED_QUEUE_TYPES
+    ):
         found |= dict.fromkeys(RESTARTING_FAULTS, "some of its messages are not persistent: they are gone when their node restarts")
     return found
 

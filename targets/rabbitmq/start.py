@@ -12,7 +12,7 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site
-from splitbrain.targets.rabbitmq.topology import JOINED_EXCHANGE, QUEUE_PREFIX, PORT
+from splitbrain.targets.rabbitmq.topology import JOINED_EXCHANGE, PORT, QUEUE_PREFIX
 
 RECIPE = Recipe(apt=("rabbitmq-server",))
 QUEUE_KINDS = ("quorum", "classic", "mirrored", "stream")
@@ -91,7 +91,15 @@ def _build_definitions(options: Mapping[str, Any], first: bool) -> dict[str, Any
 
     The first node also declares an exchange, which the others have only if they have joined its cluster.
     """
-    exchange = {"name": JOINED_EXCHANGE, "vhost": "/", "type": "direct", "durable": True, "auto_delete": False, "internal": False, "arguments": {}}
+    exchange = {
+        "name": JOINED_EXCHANGE,
+        "vhost": "/",
+        "type": "direct",
+        "durable": True,
+        "auto_delete": False,
+        "internal": False,
+        "arguments": {},
+    }
     permissions = {"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}
     mirroring = {"ha-mode": "all", "ha-sync-mode": "automatic"}
     policy = {"vhost": "/", "name": "mirrored", "pattern": f"^{QUEUE_PREFIX}", "apply-to": "queues", "priority": 0, "definition": mirroring}

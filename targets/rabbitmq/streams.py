@@ -15,12 +15,12 @@ import uuid
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.rabbitmq.client import Publisher, QueueRegistry
-from splitbrain.targets.rabbitmq.topology import new_connection
 from splitbrain.targets.rabbitmq.connection import Message
+from splitbrain.targets.rabbitmq.topology import new_connection
 
 MARKER_PREFIX = b"mark "  # no JSON begins like this
 ACK_EVERY = 1000  # messages; the server limits how many may be unacknowledged

@@ -19,10 +19,11 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Site
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import PASSWORD_OPTION, Database, serving_nodes
-from splitbrain.targets.redis import topology, detect, start, preflight as survey
+from splitbrain.targets.redis import detect, start, topology
 from splitbrain.targets.redis.client import SCAN_PAGE_SIZE, RedisClient
+from splitbrain.targets.redis.connection import DOCS_URL, load_library
+from splitbrain.targets.redis.preflight import inspect_redis
 from splitbrain.targets.redis.slots import ClusterClient, find_primary_of
-from splitbrain.targets.redis.connection import DOCS_URL, load_library as library
 from splitbrain.targets.tls import TLS_OPTIONS
 
 REPLICATION_URL = f"{DOCS_URL}/operate/oss_and_stack/management/replication/"
@@ -78,10 +79,10 @@ class Redis(Database):
     settle_s: float = 5.0
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_redis)
     build_service = staticmethod(start.build_service)
-    inspect_system = staticmethod(survey.inspect_redis)
+    inspect_system = staticmethod(inspect_redis)
     find_primaries = staticmethod(topology.find_primaries)
 
     def __init__(self, options: Mapping[str, Any]) -> None:
@@ -182,7 +183,9 @@ class Redis(Database):
         removed, cursor = 0, "0"
         async with topology.connect(access) as connection:
             while True:
-                cursor, keys = await connection.ask("SCAN", cursor, "MATCH", topology.prefix_pattern(topology.KEY_PREFIX + prefix), "COUNT", SCAN_PAGE_SIZE)
+                cursor, keys = await connection.ask(
+                    "SCAN", cursor, "MATCH", topology.prefix_pattern(topology.KEY_PREFIX + prefix), "COUNT", SCAN_PAGE_SIZE
+                )
                 # A cluster refuses a command whose keys are in different slots.
                 for batch in [[key] for key in keys] if self.opt["topology"] == "cluster" else [keys] if keys else []:
                     removed += int(await connection.ask("UNLINK", *batch))

@@ -17,13 +17,13 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.target import Access
+from splitbrain.targets.redis.connection import RedisConnection
 from splitbrain.targets.redis.memory import EvictionGuard
 from splitbrain.targets.redis.objects import RedisObjects
-from splitbrain.targets.redis.topology import KEY_PREFIX, PORT, prefix_pattern, locate_primary
-from splitbrain.targets.redis.connection import RedisConnection
+from splitbrain.targets.redis.topology import KEY_PREFIX, PORT, locate_primary, prefix_pattern
 
 CAS_SCRIPT = """local old = redis.call('GET', KEYS[1])
 if old == false then old = '' end
@@ -199,7 +199,10 @@ class RedisClient(RedisObjects):
 
     async def txn(self, micro_ops: Sequence[MicroOp], ext: Ext = None) -> list[list[Any]]:
         """Run list appends and reads in one MULTI/EXEC."""
-        commands = [("LRANGE", KEY_PREFIX + key, 0, -1) if f == "r" else ("RPUSH", KEY_PREFIX + key, json.dumps(value)) for f, key, value in micro_ops]
+        commands = [
+            ("LRANGE", KEY_PREFIX + key, 0, -1) if f == "r" else ("RPUSH", KEY_PREFIX + key, json.dumps(value))
+            for f, key, value in micro_ops
+        ]
         answers = await self._multi_exec(commands, any(f != "r" for f, _, _ in micro_ops))
         return [
             [f, key, [json.loads(each) for each in answer] if f == "r" else value]

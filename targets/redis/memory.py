@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.targets.redis.topology import parse_info
 from splitbrain.targets.redis.connection import RedisConnection
+from splitbrain.targets.redis.topology import parse_info
 
 MIB = 1 << 20
 RESERVE_SHARE, MIN_RESERVE, MAX_RESERVE = 0.2, 1 * MIB, 64 * MIB

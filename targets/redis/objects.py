@@ -13,15 +13,24 @@ import secrets
 from collections.abc import Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.targets.redis.topology import KEY_PREFIX
 
 LEASE_MS = 2000
 CRITICAL_SECTION_S = 0.005  # between reading what a lock protects and writing it
 RELEASE_SCRIPT = "if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0"
 TRANSFER_SCRIPT = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
-ERRORS_BEFORE_WRITING = ("not sent", "ReadOnlyError", "OutOfMemoryError", "BusyLoadingError", "MasterDownError", "NOREPLICAS", "MISCONF", "BUSY")
+ERRORS_BEFORE_WRITING = (
+    "not sent",
+    "ReadOnlyError",
+    "OutOfMemoryError",
+    "BusyLoadingError",
+    "MasterDownError",
+    "NOREPLICAS",
+    "MISCONF",
+    "BUSY",
+)
 
 
 class RedisObjects(abc.ABC):

@@ -10,15 +10,24 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.targets.database import display_name, display_names, serving_nodes
-from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
-from splitbrain.targets.redis.topology import KEY_PREFIX, PORT, ask, check_cluster_options, parse_info, read_monitored_primary, sentinel_nodes, connect
-from splitbrain.targets.redis.slots import find_key_owner, read_slots
 from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, diagnose_no_answer
+from splitbrain.targets.redis.memory import EVICT_HINT, Memory, assess_memory
+from splitbrain.targets.redis.slots import find_key_owner, read_slots
+from splitbrain.targets.redis.topology import (
+    KEY_PREFIX,
+    PORT,
+    ask,
+    check_cluster_options,
+    connect,
+    parse_info,
+    read_monitored_primary,
+    sentinel_nodes,
+)
 
 QUERY_TIMEOUT_S, WRITE_SAMPLE_S = 3.0, 1.0
 ELECTION_S = 2.0  # after Sentinels agree that the primary is down; measured: 1.3 to 1.8 s
@@ -31,7 +40,9 @@ InfoByNode = Mapping[str, dict[str, str]]
 async def inspect_redis(site: Site, options: Mapping[str, Any]) -> Survey:
     """Query all servers and Sentinels. Raise UsageError for a refused login or several systems; SetupError if a node does not answer."""
     nodes = serving_nodes(site)
-    infos = dict(zip([node.name for node in nodes], await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True))
+    infos = dict(
+        zip([node.name for node in nodes], await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes)), strict=True)
+    )
     primaries = [node for node in nodes if infos[node.name]["role"] == "master"]
     if any(each.get("cluster_enabled") == "1" for each in infos.values()):
         return _add_memory(await _inspect_cluster(site, options, infos, primaries), infos, primaries, options)

@@ -15,13 +15,13 @@ import zlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Ext
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.targets.database import serving_nodes
 from splitbrain.targets.redis.client import RedisClient
-from splitbrain.targets.redis.topology import ROLE_TIMEOUT_S, PORT, ask, parse_info, node_aliases
 from splitbrain.targets.redis.connection import RedisConnection
+from splitbrain.targets.redis.topology import PORT, ROLE_TIMEOUT_S, ask, node_aliases, parse_info
 
 KEYS_PER_SET = 12
 Slots = Sequence[tuple[int, int, Node]]  # (first slot, last slot, the primary that owns them)
@@ -36,7 +36,8 @@ async def read_slots(access: Access) -> Slots:
         try:
             if (state := parse_info(await ask(node_access, "CLUSTER", "INFO")).get("cluster_state")) == "ok":
                 return [
-                    (first, last, _resolve_host(owner[0], node, access)) for first, last, owner, *_ in await ask(node_access, "CLUSTER", "SLOTS")
+                    (first, last, _resolve_host(owner[0], node, access))
+                    for first, last, owner, *_ in await ask(node_access, "CLUSTER", "SLOTS")
                 ]
             reason = f"{node.name} says that the cluster's state is {state}"
         except (OSError, Definite, Indefinite) as error:

@@ -50,7 +50,10 @@ def build_service(node: Node, site: Site, options: Mapping[str, Any]) -> Service
     if options["topology"] == "single" and len(site.nodes) > 1:
         raise UsageError("topology=single is one server, which nobody follows", way_out="--nodes 1, or -o topology=replicas")
     if options["topology"] == "cluster" and len(site.nodes) < MIN_CLUSTER_NODES:
-        raise UsageError(f"a Redis Cluster has {MIN_CLUSTER_NODES} nodes or more: three primaries, each with a replica", way_out=f"--nodes {MIN_CLUSTER_NODES}")
+        raise UsageError(
+            f"a Redis Cluster has {MIN_CLUSTER_NODES} nodes or more: three primaries, each with a replica",
+            way_out=f"--nodes {MIN_CLUSTER_NODES}",
+        )
     if options["topology"] == "cluster":
         check_cluster_options(options)
     first, listen_address, data = site.nodes[0], site.listen(node), site.data(node)

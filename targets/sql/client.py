@@ -19,12 +19,12 @@ from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, ClassVar, Protocol
 
-from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.capabilities import Answer, Counter, ErrorTable, Ext, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.promise import OBJECTS
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.sql.objects import SqlObjects, Rows
+from splitbrain.targets.sql.objects import Rows, SqlObjects
 
 SCHEMA_PREFIX = "splitbrain_"  # of every schema that a run writes to
 ISOLATION_LEVELS = ("read-committed", "repeatable-read", "serializable")

@@ -11,8 +11,8 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
-from splitbrain.harness.core.protocols.capabilities import Answer, Ext, Result
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.capabilities import Answer, Ext, Result
 
 Rows: TypeAlias = list[tuple[Any, ...]]
 DUMP_SQL = """select name, value, items, null from things where left(name, %s) = %s

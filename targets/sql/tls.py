@@ -14,7 +14,14 @@ from splitbrain.targets.preflight_errors import AccessError
 from splitbrain.targets.tls import CERTIFICATE_HINT, get_tls_files, uses_tls
 
 CERTIFICATE_REQUIRED_PHRASES = ("requires a valid client certificate", "certificate required")
-CERTIFICATE_REJECTED_PHRASES = ("unknown ca", "bad certificate", "certificate expired", "unsupported certificate", "certificate authentication failed", *CERTIFICATE_REQUIRED_PHRASES)
+CERTIFICATE_REJECTED_PHRASES = (
+    "unknown ca",
+    "bad certificate",
+    "certificate expired",
+    "unsupported certificate",
+    "certificate authentication failed",
+    *CERTIFICATE_REQUIRED_PHRASES,
+)
 
 
 def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:

@@ -18,9 +18,9 @@ from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Pro
 from splitbrain.harness.core.protocols.target import Access, Recipe, Site
 from splitbrain.targets.database import PASSWORD_OPTION, Database
 from splitbrain.targets.tls import TLS_OPTIONS
-from splitbrain.targets.zookeeper import topology, detect, start, preflight
+from splitbrain.targets.zookeeper import detect, preflight, start, topology
 from splitbrain.targets.zookeeper.client import ZookeeperClient
-from splitbrain.targets.zookeeper.connection import DOCS_URL, load_library as library
+from splitbrain.targets.zookeeper.connection import DOCS_URL, load_library
 
 GUARANTEES_URL = f"{DOCS_URL}/zookeeperInternals.html#sc_consistency"
 PROMISES = (
@@ -74,7 +74,7 @@ class Zookeeper(Database):
     promises: ClassVar[Sequence[Promise]] = PROMISES
 
     client_type = ZookeeperClient
-    load_library = staticmethod(library)
+    load_library = staticmethod(load_library)
     detect_instance = staticmethod(detect.detect_zookeeper)
     build_service = staticmethod(start.build_service)
     inspect_system = staticmethod(preflight.inspect_zookeeper)

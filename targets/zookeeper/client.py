@@ -15,12 +15,21 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, ClassVar
 
-from splitbrain.harness.core.protocols.capabilities import Answer, ErrorTable, Ext, LeasedLock, MicroOp, OpenTransaction
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.protocols.capabilities import Answer, ErrorTable, Ext, LeasedLock, MicroOp, OpenTransaction
 from splitbrain.harness.core.protocols.target import Access
-from splitbrain.targets.zookeeper.objects import ZookeeperObjects
-from splitbrain.targets.zookeeper.topology import CONFIG_ZNODE, list_children, map_in_batches, encode_name, run_root, decode_name, walk_tree, new_connection
 from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection
+from splitbrain.targets.zookeeper.objects import ZookeeperObjects
+from splitbrain.targets.zookeeper.topology import (
+    CONFIG_ZNODE,
+    decode_name,
+    encode_name,
+    list_children,
+    map_in_batches,
+    new_connection,
+    run_root,
+    walk_tree,
+)
 
 MAX_TXN_ATTEMPTS = 3  # a transaction whose reads are outdated has no effect, so a retry is safe
 UNWRITTEN = b"null"
@@ -207,7 +216,9 @@ class ZookeeperClient(ZookeeperObjects):
             data, stat = await self.ask("get", path)
         except Refused:
             return None
-        child_names = sorted(map(decode_name, await list_children(await self._ensure_session(), path))) if self._root and stat.numChildren else []
+        child_names = (
+            sorted(map(decode_name, await list_children(await self._ensure_session(), path))) if self._root and stat.numChildren else []
+        )
         return child_names or (data or b"").decode(errors="backslashreplace")
 
 

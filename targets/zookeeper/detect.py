@@ -22,7 +22,9 @@ NO_FSYNC_FLAG = "-Dzookeeper.forceSync=no"
 
 def detect_zookeeper(container: Container) -> Instance | None:
     """Return the ZooKeeper server that runs in the container, or None."""
-    argv = next((each for each in container.processes if each and os.path.basename(each[0]) == "java" and set(MAIN_CLASSES) & set(each)), None)
+    argv = next(
+        (each for each in container.processes if each and os.path.basename(each[0]) == "java" and set(MAIN_CLASSES) & set(each)), None
+    )
     if argv is None:
         return None
     configured_port = next((container.env[name] for name in PORT_VARS if container.env.get(name, "").isdigit()), "")

@@ -16,10 +16,10 @@ import json
 from collections.abc import AsyncIterator, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.targets.zookeeper.topology import encode_name, decode_name
+from splitbrain.harness.core.protocols.capabilities import Ext, Result
 from splitbrain.targets.zookeeper.connection import Refused, call_soon
+from splitbrain.targets.zookeeper.topology import decode_name, encode_name
 
 LOCK_WAIT_SHARE = 0.5  # of an operation's timeout, spent waiting for a lock that another client holds
 MAX_READ_AHEAD = 32  # a watch that is this many changes behind reads the summary instead
@@ -150,7 +150,10 @@ class ZookeeperObjects(abc.ABC):
         own_number, deadline = sequence_number(path), asyncio.get_running_loop().time() + LOCK_WAIT_SHARE * self.timeout_s
         while predecessors := [child for child in await self._list_children(name) if sequence_number(child) < own_number]:
             changed = asyncio.Event()
-            if await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=sequence_number)}", watch=make_event_watcher(changed)) is None:
+            if (
+                await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=sequence_number)}", watch=make_event_watcher(changed))
+                is None
+            ):
                 continue
             try:
                 async with asyncio.timeout_at(deadline):
@@ -254,7 +257,9 @@ class ZookeeperObjects(abc.ABC):
 
     async def _read_summary(self, revision: int) -> list[Any]:
         """Return all changes from this revision on, in one request."""
-        names = sorted((name for name in await self._list_children(SUMMARY_ZNODE) if sequence_number(name) + 1 >= revision), key=sequence_number)
+        names = sorted(
+            (name for name in await self._list_children(SUMMARY_ZNODE) if sequence_number(name) + 1 >= revision), key=sequence_number
+        )
         return [json.loads(decode_name(name[:-10])) for name in names]
 
 

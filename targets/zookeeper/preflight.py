@@ -11,15 +11,28 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.protocols.target import Access, Node, Site
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.targets.database import display_name, display_names, serving_nodes
 from splitbrain.targets.preflight_errors import AccessError, diagnose_no_answer
-from splitbrain.targets.zookeeper.topology import LEADER_MODES, ZNODE_PREFIX, PORT, CONFIG_ZNODE, ServerStatus, list_children, compute_failover_s, run_root, read_status, walk_tree, connect, send_four_letter_command
 from splitbrain.targets.zookeeper.connection import Refused, ZookeeperConnection
+from splitbrain.targets.zookeeper.topology import (
+    CONFIG_ZNODE,
+    LEADER_MODES,
+    PORT,
+    ZNODE_PREFIX,
+    ServerStatus,
+    compute_failover_s,
+    connect,
+    list_children,
+    read_status,
+    run_root,
+    send_four_letter_command,
+    walk_tree,
+)
 
 QUERY_TIMEOUT_S = 3.0
 MAX_ZNODES_INSPECTED = 2000
@@ -53,7 +66,9 @@ async def inspect_zookeeper(site: Site, options: Mapping[str, Any]) -> Survey:
         roles=roles,
         versions=versions,
         failover_s=await _read_failover_s(nodes[0], site, options) if len(nodes) > 1 else None,
-        holds=f"{'more than ' * (znodes > MAX_ZNODES_INSPECTED)}{format_count(min(znodes, MAX_ZNODES_INSPECTED), 'znode')}" if znodes else "",
+        holds=f"{'more than ' * (znodes > MAX_ZNODES_INSPECTED)}{format_count(min(znodes, MAX_ZNODES_INSPECTED), 'znode')}"
+        if znodes
+        else "",
         losing=destructive,
         trouble=f"its settings name {members} servers, and {len(nodes)} of them run here" if members > len(nodes) else "",
         faults=tuple(kind for kind in DEFAULT_FAULTS if kind not in destructive),
@@ -64,7 +79,9 @@ async def _inspect_server(node: Node, site: Site, options: Mapping[str, Any]) ->
     try:
         return await read_status(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)))
     except OSError as error:
-        raise await diagnose_no_answer(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error) from error
+        raise await diagnose_no_answer(
+            Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error
+        ) from error
 
 
 @contextlib.asynccontextmanager
@@ -76,7 +93,9 @@ async def _open_session(node: Node, site: Site, options: Mapping[str, Any]) -> A
     except (Definite, Indefinite, OSError) as error:
         if any(kind in str(error) for kind in LOGIN_ERRORS):
             raise AccessError(f"{display_name(node)} refuses this login: {error}", "nothing was touched", LOGIN_HINT) from error
-        raise await diagnose_no_answer(Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error) from error
+        raise await diagnose_no_answer(
+            Access(node, site, options, scale_limit(QUERY_TIMEOUT_S)), node.port("client", PORT), error
+        ) from error
 
 
 async def _is_one_ensemble(statuses: Mapping[Node, ServerStatus], site: Site, options: Mapping[str, Any]) -> bool:
@@ -131,7 +150,9 @@ def _find_destructive_faults(ephemeral: int, syncs: bool) -> dict[str, str]:
     """Return kind of fault -> the damage that it could do to existing data."""
     found: dict[str, str] = {}
     if ephemeral:
-        reason = f"{format_count(ephemeral, 'znode')} of it belong{'s' * (ephemeral == 1)} to somebody's session, which such a fault may end"
+        reason = (
+            f"{format_count(ephemeral, 'znode')} of it belong{'s' * (ephemeral == 1)} to somebody's session, which such a fault may end"
+        )
         found = dict.fromkeys(SESSION_ENDING_FAULTS, reason)
     if not syncs:
         found["power"] = "forceSync is off: after a power cut the last writes are gone"

@@ -7,15 +7,15 @@ import msgspec
 
 from splitbrain.checkers.list_append import verify_witness
 from splitbrain.checkers.list_append.arrays import build_list_arrays
-from splitbrain.checkers.list_append.checker import find_cycles, check_list_txns
+from splitbrain.checkers.list_append.checker import check_list_txns, find_cycles
 from splitbrain.checkers.list_append.dependencies import infer_dependencies
-from splitbrain.checkers.list_append.phenomena import find_phenomena
 from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
+from splitbrain.checkers.list_append.phenomena import find_phenomena
 from splitbrain.checkers.list_append.versions import Versions
 from splitbrain.checkers.models import ruled_out
 from splitbrain.checkers.transactions.txns import read_list_txns
-from splitbrain.harness.history.history import History
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_list_append as oracle
 
 

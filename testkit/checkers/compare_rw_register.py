@@ -8,15 +8,15 @@ import msgspec
 
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.rw_register import checker, verify_witness
+from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
 from splitbrain.checkers.rw_register.checker import check_register_txns
 from splitbrain.checkers.rw_register.complete import SearchResult
-from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
-from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.phenomena import find_phenomena
+from splitbrain.checkers.rw_register.version_order import ASSUMABLE
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import read_register_txns
-from splitbrain.harness.history.history import History
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_rw_register as oracle
 
 ONLY_SOUND = {"consistent-view", "repeatable-read"}  # no complete search is known for the first; the second is decided where SER is

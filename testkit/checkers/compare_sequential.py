@@ -7,7 +7,13 @@ from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_memory as oracle
 
 MODELS = ("sequential", "causal", "PRAM", "convergent")
-MODELS_BY_KIND = {"unique": MODELS, "cas": MODELS, "duplicates": ("sequential", "PRAM"), "observing-cas": MODELS[:1], "crashing": MODELS[:1]}
+MODELS_BY_KIND = {
+    "unique": MODELS,
+    "cas": MODELS,
+    "duplicates": ("sequential", "PRAM"),
+    "observing-cas": MODELS[:1],
+    "crashing": MODELS[:1],
+}
 
 
 class Compared(NamedTuple):

@@ -9,8 +9,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def apply_op(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, bool]:
@@ -42,7 +42,12 @@ def apply_op(object_: str, state: list[Any], f: str, value: Any) -> tuple[Any, b
     return state.pop() if f == "pop" else state.pop(0), True
 
 
-ADD_AND_TAKE = {"queue": ("enqueue", "dequeue"), "stack": ("push", "pop"), "priority-queue": ("insert", "poll"), "register": ("write", "read")}
+ADD_AND_TAKE = {
+    "queue": ("enqueue", "dequeue"),
+    "stack": ("push", "pop"),
+    "priority-queue": ("insert", "poll"),
+    "register": ("write", "read"),
+}
 
 
 def object_history(rng: random.Random, object_: str, unique: bool = True, cas: bool = False, crash: float = 0.15) -> History:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def valid_history(

@@ -2,8 +2,8 @@
 
 import random
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def valid_history(count, seed, clients=12, keys=8, writes_a_key=24, stale=0.0):

@@ -10,9 +10,9 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
-from testkit.checkers.oracle_objects import REFUSED, ORACLE_OBJECTS
+from splitbrain.harness.history.history import History
+from testkit.checkers.oracle_objects import ORACLE_OBJECTS, REFUSED
 
 SETTINGS: dict[str, dict[str, Any]] = {}
 # model -> the f whose answer is falsified, and how

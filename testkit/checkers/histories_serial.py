@@ -9,8 +9,8 @@ from __future__ import annotations
 import random
 from typing import Any
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 Mops = list[list[Any]]
 

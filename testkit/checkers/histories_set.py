@@ -2,8 +2,8 @@
 
 import random
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def valid_set_history(adds, reads, seed=1, clients=10, removes=0.0):

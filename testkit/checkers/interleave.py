@@ -4,8 +4,8 @@ The caller chooses the operations and their effects, correct or faulty. Crashes,
 here, so that they are the same in the histories of every oracle.
 """
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 class PendingOp:

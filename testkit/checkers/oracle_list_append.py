@@ -11,8 +11,8 @@ from collections import Counter
 from itertools import pairwise, product
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 BASES = ("G0", "G1c", "G-single-item", "G-nonadjacent-item", "G2-item")
 

@@ -202,7 +202,9 @@ def expected(history, context, options):
     if options.get("final"):
         counts["unseen"] = sum(n not in repeated for n in unseen)
     else:
-        counts["unseen"] = sum(n not in repeated and is_confirmed_unseen(n, senders[n][0], ops, index, offsets_by_value, rank) for n in unseen)
+        counts["unseen"] = sum(
+            n not in repeated and is_confirmed_unseen(n, senders[n][0], ops, index, offsets_by_value, rank) for n in unseen
+        )
     bad, shown_types = find_cycle_types(ops, sure, senders, placed, ok_reads)
     for type_ in bad | shown_types:
         counts[type_] = None

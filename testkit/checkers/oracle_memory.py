@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from itertools import product
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 KINDS = ("unique", "cas", "duplicates", "observing-cas", "crashing")
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 import random
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 KINDS = ("queue", "stack", "priority-queue", "set-object")
 OPERATION_NAMES = {

@@ -10,9 +10,9 @@ from __future__ import annotations
 import random
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
-from testkit.checkers.oracle_locks import MISSING, REFUSED, UnownedMutex, FencedMutex, Lease, Mutex
+from splitbrain.harness.history.history import History
+from testkit.checkers.oracle_locks import MISSING, REFUSED, FencedMutex, Lease, Mutex, UnownedMutex
 
 
 def same(a: Any, b: Any) -> bool:

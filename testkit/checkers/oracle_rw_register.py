@@ -11,8 +11,8 @@ from collections import Counter
 from itertools import pairwise, permutations, product
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 MAX_ORDERS = 600
 
@@ -51,7 +51,9 @@ def transactions(history: History) -> list[OracleTxn]:
         outcome = done.type if done else "info"
         value = done.value if done and outcome != "fail" else invoke.value
         found.append(
-            OracleTxn(invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, [*map(tuple, value)])
+            OracleTxn(
+                invoke.index, done.index if done and outcome != "info" else float("inf"), outcome, invoke.process, [*map(tuple, value)]
+            )
         )
     return found
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 import random
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 MODELS = (
     "serializable",

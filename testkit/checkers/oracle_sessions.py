@@ -10,7 +10,7 @@ from itertools import permutations, product
 from typing import Any
 
 from splitbrain.harness.history.history import History
-from testkit.checkers.oracle_memory import Event, events, program_order, sources, iter_crash_choices, write_value
+from testkit.checkers.oracle_memory import Event, events, iter_crash_choices, program_order, sources, write_value
 
 GUARANTEES = ("monotonic-reads", "monotonic-writes", "read-your-writes", "writes-follow-reads")
 

@@ -12,8 +12,8 @@ from collections import Counter
 from typing import Any, NamedTuple
 
 from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 NEVER = float("inf")
 VALUES: list[Any] = [1, 2, 3, True, 1.0, "1", [1], None, {"a": 1, "b": [2]}]

@@ -8,8 +8,8 @@ import json
 from itertools import product
 from typing import NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 LEVELS = ("read-committed", "read-atomic", "causal")
 START = "start"  # the initial state

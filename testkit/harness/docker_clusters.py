@@ -8,8 +8,8 @@ from pathlib import Path
 import docker
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
 

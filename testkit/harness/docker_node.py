@@ -107,7 +107,13 @@ while True:
             try:
                 word = ready.recv(99).decode().strip()
                 if word:
-                    state = {"me": config["me"], "starts": number, "heard": heard, "skew_ns": measure_skew_ns(), "env": os.environ.get("GREETING")}
+                    state = {
+                        "me": config["me"],
+                        "starts": number,
+                        "heard": heard,
+                        "skew_ns": measure_skew_ns(),
+                        "env": os.environ.get("GREETING"),
+                    }
                     state |= {"mono": time.monotonic(), "since": since}
                     what, _, how_much = word.partition(" ")
                     if what in PROBES:

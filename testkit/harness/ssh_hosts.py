@@ -141,7 +141,9 @@ class Hosts:
             container.reload()
             self.addresses[name] = container.attrs["NetworkSettings"]["Networks"][self.name]["IPAddress"]
         self._await_sshd()
-        keys = {name: run_until_output(self.run, name, "cat /etc/ssh/ssh_host_ed25519_key.pub", "ssh-").split()[:2] for name in self.containers}
+        keys = {
+            name: run_until_output(self.run, name, "cat /etc/ssh/ssh_host_ed25519_key.pub", "ssh-").split()[:2] for name in self.containers
+        }
         known = "".join(f"{self.addresses[name]} {kind} {key}\n" for name, (kind, key) in keys.items())
         (self.home / ".ssh" / "known_hosts").write_text(known)
         blocks = [f"Host {name}\n  HostName {self.addresses[name]}\n  User {'op' if name == 'n2' else 'root'}\n" for name in keys]

@@ -14,11 +14,11 @@ from random import Random
 
 from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.fault import Running, View
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.readiness import await_node
 from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.nemeses.membership import Membership
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.upgrade import Upgrade

@@ -16,9 +16,9 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.cluster import NodeLocation, Status
 from splitbrain.harness.core.protocols.target import Node
 
 AGENT = Path(__file__).parents[2] / "nemeses" / "agent"

@@ -22,11 +22,11 @@ from typing import Any, NamedTuple
 import docker
 import pytest
 
-from splitbrain.harness.core import registry
 from splitbrain.harness.clusters.clients.backend import ClientFaultBackend
-from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Ssh
 from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.fault import Running, View
 from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.nemeses.schedule.parameters import parse_parameters
@@ -161,7 +161,9 @@ async def answering(lines):
 
 HEARS = "n2 hears {0} greetings of n1 while it hears {1} of n3"
 ANSWER = Observation(answers, "a question to the node: {}", lambda reply: reply == "no answer", lambda reply: reply != "no answer")
-NAME = Observation(lambda tour: request_action(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__)
+NAME = Observation(
+    lambda tour: request_action(tour, "names"), "a node's question to its name server: {}", "no answer".__eq__, "an answer".__eq__
+)
 WALL = "its wall clock is {0:+.3f} s off, at a rate of {1:.2f}"
 SHARES = "a busy node gets {0:.1%} of a CPU, another one beside it {1:.0%}"
 THREADS = "priorities of its thread, seen within 0.5 s: {0}; policy and nice at last: {1}"
@@ -178,7 +180,10 @@ LASTING_FAULTS: dict[str, tuple[dict[str, Any], Observation]] = {  # "fault[, va
     "clients": ({}, clients_reach("n2 and n3", "n2 and n3")),
     "partition, clients with n1": ({"clients_with": "target"}, clients_reach("n1", "n1")),
     "partition, clients with their nodes": ({"clients_with": "own"}, clients_reach("n1", "n2 and n3")),
-    "flap": ({"period": 0.2}, Observation(lambda tour: count_greetings(tour, 50), HEARS, lambda n: 0.1 < n[0] / n[1] < 0.9, lambda n: n[0] > 0.9 * n[1])),
+    "flap": (
+        {"period": 0.2},
+        Observation(lambda tour: count_greetings(tour, 50), HEARS, lambda n: 0.1 < n[0] / n[1] < 0.9, lambda n: n[0] > 0.9 * n[1]),
+    ),
     "dns": ({}, NAME),
     "kill": ({}, ANSWER),
     "stop": ({}, ANSWER),

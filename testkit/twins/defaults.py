@@ -1,7 +1,7 @@
 """Runs a twin with the default options of `splitbrain run`, at the speed of a server on the same machine."""
 
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.protocols.target import node_names
+from splitbrain.harness.store.plan import Plan
 from testkit.twins.play import Twin, play
 from testkit.twins.table import NEED_TWO_NODES, TWINS
 

@@ -3,8 +3,8 @@
 import copy
 import time
 
-from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.errors import Definite
+from splitbrain.harness.core.protocols.capabilities import Result
 from testkit.twins.play import Twin
 
 

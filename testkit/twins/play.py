@@ -10,21 +10,21 @@ from unittest import mock
 
 import msgspec
 
-from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.protocols.capabilities import ErrorTable, client_of, missing
 from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.core.protocols.conditions import EVENT, DeclaredConditions
+from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import Definite, Indefinite
+from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, client_of, missing
+from splitbrain.harness.core.protocols.conditions import EVENT, DeclaredConditions
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.verdict import Verdict, worst_verdict
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.options import read_options
-from splitbrain.harness.core.registry import find
 from splitbrain.harness.run import interpreter
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.load_driver import pace_load
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.core.verdict import Verdict, worst_verdict
-from splitbrain.harness.core.protocols.workload import WorkloadContext
 from testkit import virtual_time
 
 NODES = ("n1", "n2", "n3")

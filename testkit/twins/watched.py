@@ -2,8 +2,8 @@
 
 import asyncio
 
-from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.errors import Compacted
+from splitbrain.harness.core.protocols.capabilities import Result
 from testkit.twins.play import Twin
 
 

@@ -2,9 +2,9 @@
 
 from splitbrain.checkers.coverage import Coverage
 from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History
-from splitbrain.harness.core.op import Op
 
 S = 1_000_000_000
 PHASES = [Phase("healthy", 0, 10 * S), Phase("fault", 10 * S, 20 * S), Phase("final", 30 * S, 40 * S)]

@@ -2,8 +2,8 @@
 
 import random
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 class Simulated:

@@ -4,8 +4,8 @@ import importlib
 import json
 
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def history(*lines):

@@ -4,8 +4,8 @@ import msgspec
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 LINEARIZABLE = CheckContext(expected="linearizable")
 

@@ -4,10 +4,10 @@ import random
 
 import msgspec
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers.histories_list_append import simulate_clients
-from tests.checkers.list_append_examples import renumber, history, serial
+from tests.checkers.list_append_examples import history, renumber, serial
 
 
 def w(k, v):

@@ -4,8 +4,8 @@ import random
 
 import msgspec
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def history(text):

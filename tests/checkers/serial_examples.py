@@ -1,7 +1,7 @@
 """Builds small histories for the tests of the serializability checker."""
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 def history(*events, header=None):

@@ -5,12 +5,12 @@ import random
 import pytest
 
 from splitbrain.checkers.set_full import SetFull, verify_witness
+from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
 from splitbrain.harness.check.protocol import CheckContext, Phase
+from splitbrain.harness.core.verdict import AtEnd
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.final_state import describe_losses, describe_complete_data
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import combine_verdicts
-from splitbrain.harness.core.verdict import AtEnd
 from tests.checkers.end_state_logs import NODES, Log, S
 
 
@@ -104,7 +104,11 @@ def test_headline_distinguishes_loss_from_late_read():
     assert describe_losses([late]) == ["1 read was out of date, by 0.1 s"]
     one = AtEnd("adds", 9, 1, 1, {"n2": 1}, late=7, late_reads=2, late_s=0.0042)
     one.nodes = NODES
-    assert describe_losses([one]) == ["1 of 9 acknowledged adds is on no node", "1 more is not on n2", "2 reads were out of date, by up to 4 ms"]
+    assert describe_losses([one]) == [
+        "1 of 9 acknowledged adds is on no node",
+        "1 more is not on n2",
+        "2 reads were out of date, by up to 4 ms",
+    ]
 
 
 def test_loss_messages_mention_only_nodes_that_were_read():

@@ -9,9 +9,9 @@ from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.orders import Orders
 from splitbrain.checkers.staleness import Staleness
 from splitbrain.checkers.total_queue import TotalQueue
+from splitbrain.harness.check.final_state import describe_complete_data, describe_losses
 from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.final_state import describe_losses, describe_complete_data
 from tests.checkers.end_state_logs import NODES, Log, S
 
 
@@ -143,4 +143,6 @@ def test_each_workload_has_its_own_loss_message():
     ]  # fmt: skip
     for op in log.ops[6:]:
         op.value = {"key": op.value["key"], "value": 1 if op.type == "ok" else None}
-    assert describe_complete_data(check_final_state(Staleness(), log, 6)) == ["every node shows the latest acknowledged write of all 3 keys at the end"]
+    assert describe_complete_data(check_final_state(Staleness(), log, 6)) == [
+        "every node shows the latest acknowledged write of all 3 keys at the end"
+    ]

@@ -6,18 +6,31 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.exercised import find_overlaps
-from splitbrain.harness.core.protocols.checker_spec import Require
-from splitbrain.harness.core.protocols.conditions import DeclaredConditions, Failover, FinalRead, Interruption, Overlap, Progress, ReadAfterWrite, Recovery
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.overlap_note import note_missing_overlap
-from tests.checkers.coverage_runs import Log, S, log_with_enough_ops, check_coverage
+from splitbrain.harness.core.protocols.checker_spec import Require
+from splitbrain.harness.core.protocols.conditions import (
+    DeclaredConditions,
+    Failover,
+    FinalRead,
+    Interruption,
+    Overlap,
+    Progress,
+    ReadAfterWrite,
+    Recovery,
+)
+from splitbrain.harness.history.history import History
+from tests.checkers.coverage_runs import Log, S, check_coverage, log_with_enough_ops
 
 T = {"event": "failover", "time": 0, "T": 1.5}
 PARTITION = {"partition": {"possible": True}}
 
 
 def declare(workload=(), **fields):
-    return {"event": "conditions", "time": 0, **msgspec.to_builtins(DeclaredConditions(None if workload is None else list(workload), **fields))}
+    return {
+        "event": "conditions",
+        "time": 0,
+        **msgspec.to_builtins(DeclaredConditions(None if workload is None else list(workload), **fields)),
+    }
 
 
 def primary_events(*seen):

@@ -11,13 +11,13 @@ import pytest
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.checkers.weak_isolation import WeakIsolation
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.options import parse_json_options
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.checking import check_path
 from testkit.checkers.oracle_rw_register import random_history as random_txns
 
 

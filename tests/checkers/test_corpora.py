@@ -10,11 +10,11 @@ import pytest
 
 from splitbrain.checkers.linearizable import verify_witness as verify_register
 from splitbrain.checkers.list_append import verify_witness as verify_lists
+from splitbrain.harness.check.case import known_models
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.case import known_models
-from splitbrain.harness.core.registry import find
 from tests.checkers.corpora import CORPORA, check_recorded, check_with_model, pytestmark, rows  # noqa: F401  (pytest finds it by name)
 
 BUDGET_S = 60

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.as_models import MODELS
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.history.read import read_history
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
 MANIFEST = Path(__file__).resolve().parents[1] / "corpora" / "manifest.tsv"

@@ -2,10 +2,10 @@
 
 import pytest
 
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import text_objects
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.infer import infer_model
 from tests.checkers.corpora import CORPORA, check_recorded, pytestmark, rows
 
 __all__ = ["pytestmark"]

@@ -6,12 +6,12 @@ from splitbrain.checkers.coverage import Coverage
 from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
+from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.intervals import fault_intervals
-from splitbrain.harness.core.op import Op
-from tests.checkers.coverage_runs import Log, S, context, log_with_enough_ops, check_coverage
+from tests.checkers.coverage_runs import Log, S, check_coverage, context, log_with_enough_ops
 
 
 def test_enough_ops_in_and_outside_the_fault_phase_pass():
@@ -174,7 +174,12 @@ def test_too_few_successes_come_with_a_hint(time, says):
     assert ("--healthy or a higher --rate" in reason) is (time == 11)
 
 
-IDLE_LINE_EVENT = {"event": "idle-line", "line": 3, "fault": "pause", "says": "line 3 (pause) waited for primary-changed, which did not happen"}
+IDLE_LINE_EVENT = {
+    "event": "idle-line",
+    "line": 3,
+    "fault": "pause",
+    "says": "line 3 (pause) waited for primary-changed, which did not happen",
+}
 
 
 def test_idle_schedule_line_is_reported_in_unknown_and_valid_verdicts():

@@ -27,7 +27,10 @@ def exit_event(node):
         ([may_exit("1", "n1"), exit_event("n2"), may_exit_no_more("1", "n1")], 1),  # another node's disk
         ([exit_event("n1"), may_exit("1", "n1"), may_exit_no_more("1", "n1")], 1),  # before
         ([may_exit("1", "n1"), may_exit_no_more("1", "n1"), exit_event("n1")], 1),  # after
-        ([may_exit("1", "n1"), may_exit("2", "n1"), may_exit_no_more("1", "n1"), exit_event("n1"), may_exit_no_more("2", "n1")], 0),  # two at once
+        (
+            [may_exit("1", "n1"), may_exit("2", "n1"), may_exit_no_more("1", "n1"), exit_event("n1"), may_exit_no_more("2", "n1")],
+            0,
+        ),  # two at once
         ([may_exit("1", "n1", for_good=True), may_exit_no_more("1", "n1"), exit_event("n1")], 0),  # damage stays
     ],
 )

@@ -81,7 +81,10 @@ def test_a_valid_verdict_names_duplicates_and_the_option_that_forbids_them(judge
 
 
 def test_shrinking_keeps_the_final_read(tmp_path):
-    path, question = write_edn(tmp_path / "h.edn", [add(0, 4), read(1, 0), add(1, 7), read(1, 7, FINAL)]), CheckRequest(consistency="eventual")
+    path, question = (
+        write_edn(tmp_path / "h.edn", [add(0, 4), read(1, 0), add(1, 7), read(1, 7, FINAL)]),
+        CheckRequest(consistency="eventual"),
+    )
     shrunk = shrink(read_case(path, question), check_path(path, question).anomalies[0], question)
     assert [op.value for op in shrunk.history.ops if (op.f, op.type) == ("read", "ok")] == [7]
 

@@ -4,8 +4,8 @@ import pytest
 
 from splitbrain.checkers.linearizable.checker import LinearizableRegister
 from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.history import History
 
 STALE = [("write", 1, "n1"), ("write", 2, "n1"), ("read", 1, "n2")]
 

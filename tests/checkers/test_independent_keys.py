@@ -5,12 +5,12 @@ import random
 import msgspec
 import pytest
 
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.case import known_models
 from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_set_full, special_purpose
 from testkit.checkers.histories_agreement import object_history
 from tests.checkers.history_lines import history as written
@@ -27,7 +27,10 @@ def make_object_generator(name):
 
 
 HISTORIES = {
-    **{name.replace("_", "-"): make_special_purpose_generator(name) for name in ("counter", "total_queue", "unique_ids", "monotonic", "causal_reverse")},
+    **{
+        name.replace("_", "-"): make_special_purpose_generator(name)
+        for name in ("counter", "total_queue", "unique_ids", "monotonic", "causal_reverse")
+    },
     **{name: make_object_generator(name) for name in ("register", "queue", "stack", "priority-queue")},
     "set-full": lambda rng: oracle_set_full.random_history(rng)[0],
 }

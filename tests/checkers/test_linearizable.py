@@ -8,8 +8,8 @@ import pytest
 from splitbrain.checkers.linearizable import LinearizableRegister, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers.histories_linearizable import valid_history
 
 LINEARIZABLE = CheckContext(expected="linearizable")
@@ -228,7 +228,11 @@ def test_invalid_cas_history_has_a_verdict_and_a_window():
     assert verdict.facts == {"keys": 1, "by_zones": 0, "by_search": 1}
     assert (get_only_anomaly(verdict).kind, get_only_anomaly(verdict).ops) == ("stale-read", [0, 1, 2, 3, 4, 5])
     assert get_only_anomaly(verdict).witness["stuck"] == 4
-    assert get_only_anomaly(verdict).witness["next"][0] == {"call": 4, "possible": [], "impossible": [{"state": "is 2", "why": "it needs 1"}]}
+    assert get_only_anomaly(verdict).witness["next"][0] == {
+        "call": 4,
+        "possible": [],
+        "impossible": [{"state": "is 2", "why": "it needs 1"}],
+    }
 
 
 @pytest.mark.parametrize("clients", [20, 100])

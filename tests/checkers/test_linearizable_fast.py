@@ -11,12 +11,12 @@ from splitbrain.checkers.conventions import _find_initial_candidates
 from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.linearizable.fast import prefilter_registers
 from splitbrain.checkers.stats import Stats
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_linearizable import valid_history
 from testkit.checkers.oracle_linearizable import random_history
 
@@ -78,7 +78,11 @@ def test_stale_read_is_found_in_larger_histories(keys):
         history = valid_history(4000, seed, keys=keys, crashed=40)
         columns = read_columns(lines(history.ops), 0)
         fast = LinearizableRegister().check(History([], columns=columns), CONTEXT)
-        assert fast.valid is True and not len(prefilter_registers(columns).bad) and fast.facts == {"keys": keys, "by_zones": keys, "by_search": 0}
+        assert (
+            fast.valid is True
+            and not len(prefilter_registers(columns).bad)
+            and fast.facts == {"keys": keys, "by_zones": keys, "by_search": 0}
+        )
         at = [op.index for op in history.ops if op.type == "ok" and op.f == "read" and op.value["value"]][-3]
         stale = msgspec.structs.replace(history.ops[at], value={**history.ops[at].value, "value": None})
         ops = [*history.ops[:at], stale, *history.ops[at + 1 :]]

@@ -6,8 +6,8 @@ import pytest
 from splitbrain.checkers.list_append import ListAppend, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from tests.checkers.list_append_examples import ONE_OF_EACH, a, history, judge, r, serial
 
 

@@ -14,17 +14,17 @@ from splitbrain.checkers.list_append.checker import check_list_txns
 from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.transactions import graph_kernels
-from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.checkers.transactions.array_graph import is_acyclic
+from splitbrain.checkers.transactions.txns import read_list_txns
+from splitbrain.harness.check.checking import CheckRequest, check_path
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.compiled.kernels import is_cold
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays import txn_columns
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.check.checking import CheckRequest, check_path
-from splitbrain.harness.core.op import Op
-from testkit.checkers.compare_list_append import STRICT, with_file_columns, diff_paths, corrupt_history
+from testkit.checkers.compare_list_append import STRICT, corrupt_history, diff_paths, with_file_columns
 from testkit.checkers.histories_list_append import valid_history
 from testkit.checkers.oracle_list_append import random_history
 from tests.checkers.list_append_examples import ONE_OF_EACH, renumber
@@ -106,10 +106,15 @@ def test_fast_path_declines_if_most_keys_are_bad():
 
 @pytest.mark.parametrize("ops", [[], [[["r", 1, None]]], [[["append", 1, 1]], [["append", 1, 1]]], [[]]])
 def test_both_paths_give_unknown_without_reads_or_with_repeated_elements(ops):
-    history = renumber([op for i, value in enumerate(ops) for op in (Op(0, 0, i, "invoke", "txn", value), Op(0, 0, i, "info", "txn", value))])
+    history = renumber(
+        [op for i, value in enumerate(ops) for op in (Op(0, 0, i, "invoke", "txn", value), Op(0, 0, i, "info", "txn", value))]
+    )
     assert check_list_txns(read_list_txns(history), STRICT).valid == "unknown"
     assert diff_paths(history) is None
-    assert check_list_arrays(build_list_arrays(history), "causal-cerone").valid == check_list_txns(read_list_txns(history), "causal-cerone").valid
+    assert (
+        check_list_arrays(build_list_arrays(history), "causal-cerone").valid
+        == check_list_txns(read_list_txns(history), "causal-cerone").valid
+    )
 
 
 def test_keys_and_elements_of_different_types_stay_distinct():

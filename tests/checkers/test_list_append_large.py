@@ -14,9 +14,9 @@ from splitbrain.checkers.list_append.fast_verdict import check_list_arrays
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.transactions.txns import read_list_txns
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_list_append import valid_history
 from tests.checkers.list_append_examples import ONE_OF_EACH, renumber
 

@@ -11,8 +11,8 @@ from splitbrain.checkers.list_append.checker import check_list_txns
 from splitbrain.checkers.list_append.verifier import verify_witness
 from splitbrain.checkers.models import implied
 from splitbrain.checkers.transactions.txns import read_list_txns
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers.compare_list_append import diff_paths
 from testkit.checkers.oracle_list_append import Facts, random_history
 from tests.checkers.list_append_examples import concurrent_history
@@ -85,7 +85,9 @@ def _transitive_closure(pairs):
 
 
 def test_write_skew_with_unread_appends_to_one_key_violates_snapshot_isolation():
-    history = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
+    history = concurrent_history(
+        [["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]]
+    )
     for model in ("snapshot-isolation", "consistent-view", "strong-snapshot-isolation"):
         verdict = check_list_txns(read_list_txns(history), model)
         assert verdict.valid is False and model in {*verdict.not_models, *verdict.facts["also_not"]}
@@ -99,12 +101,16 @@ def test_write_skew_with_unread_appends_to_one_key_violates_snapshot_isolation()
         "never read, so it came later; so T1 comes before T2. If T1 came first: T2 observed j empty, and T1's append of 1 was never read, "
         "so it came later; so T2 comes before T1. Both cases are contradictions."
     )
-    apart = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "l", 2]])
+    apart = concurrent_history(
+        [["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "l", 2]]
+    )
     assert check_list_txns(read_list_txns(apart), "snapshot-isolation").valid is True
 
 
 def test_witness_that_does_not_refute_both_orders_is_rejected():
-    history = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
+    history = concurrent_history(
+        [["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]]
+    )
     either = check_list_txns(read_list_txns(history), "snapshot-isolation").anomalies[0]
     for change in (lambda lines: lines[:1], lambda lines: [lines[0], lines[0]], lambda lines: [{**line, "key": "i"} for line in lines]):
         assert not verify_witness(

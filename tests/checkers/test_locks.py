@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.checkers.objects import Linearizable, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.explain import explain_anomaly
 from testkit.checkers import oracle_objects as oracle
 
@@ -78,7 +78,9 @@ def test_mutex_message_names_the_releases():
     assert check_lock("mutex", *rows[:-1])[0].message.endswith("process 3 had not released it.")
     assert "still held it when process 5" in check_lock("mutex", *rows, holder="anyone")[0].message
     again = [(1.0, 1.1, 3, "acquire", None), (1.2, 1.3, 3, "acquire", None)]
-    assert check_lock("mutex", *again)[0].message.endswith("and again at 1.300 s (#2) without having released it; a mutex is not re-entrant.")
+    assert check_lock("mutex", *again)[0].message.endswith(
+        "and again at 1.300 s (#2) without having released it; a mutex is not re-entrant."
+    )
 
 
 def test_messages_for_fencing_tokens_lost_updates_and_permits():
@@ -87,7 +89,9 @@ def test_messages_for_fencing_tokens_lost_updates_and_permits():
         "process 3 acquired lock k with token 7 at 1.100 s (#0), and process 5 with token 7 at 1.500 s (#4): no two may have the same."
     )
     fenced[2] = (*fenced[2][:4], 6)
-    assert check_lock("fenced-mutex", *fenced)[0].message.endswith("and process 5 with token 6 at 1.500 s (#4): a later one must be greater.")
+    assert check_lock("fenced-mutex", *fenced)[0].message.endswith(
+        "and process 5 with token 6 at 1.500 s (#4): a later one must be greater."
+    )
     used = [(1.0, 1.1, 3, "acquire", True), (1.2, 1.3, 3, "use", 4), (1.4, 1.5, 3, "use", 4)]
     assert (
         "gave process 3 number 4 at 1.300 s (#2), and process 3 the same number at 1.500 s (#4): a change is lost"

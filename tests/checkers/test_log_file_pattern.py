@@ -6,8 +6,8 @@ from splitbrain.checkers.log_file_pattern import LogFilePattern, find_matching_l
 from splitbrain.checkers.stats import Stats
 from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import RunLogs
 
 LOGS = {

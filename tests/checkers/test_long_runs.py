@@ -14,13 +14,13 @@ from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.set_full.checker import SetFull
 from splitbrain.checkers.stats import Stats
 from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.checker_spec import Require
 from splitbrain.harness.history.arrays import pieces
+from splitbrain.harness.history.arrays.run_lines import read_run_lines
 from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.run_lines import read_run_lines
-from splitbrain.harness.core.op import Op
 
 NODES = ["n1", "n2", "n3"]
 OUTCOMES = ["ok"] * 6 + ["fail", "info"]

@@ -3,10 +3,10 @@
 import pytest
 
 from splitbrain.checkers.messages import format_metrics
-from splitbrain.checkers.messages.checker import Messages, quantiles, propagation_delays
+from splitbrain.checkers.messages.checker import Messages, propagation_delays, quantiles
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 MS = 10**6
 

@@ -14,18 +14,38 @@ import pytest
 from splitbrain.checkers.list_append import checker as lists
 from splitbrain.checkers.models import implied, load_model_table
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.core.op import Op
-from splitbrain.harness.core.registry import find
 from testkit.checkers import oracle_list_append, oracle_rw_register
 from testkit.checkers.histories_agreement import txn_history
 from testkit.checkers.histories_list_append import simulate_clients, valid_history
 from tests.checkers.list_append_examples import renumber
 
-ODD_VALUES: list[Any] = [[], 1, 1.5, True, "1", False, 0, "true", [1], {"a": 1}, 'é"q\\', 1 << 70, -3, 1.0, {"b": [None]}, "nil", 10**18, "", 0.0]
+ODD_VALUES: list[Any] = [
+    [],
+    1,
+    1.5,
+    True,
+    "1",
+    False,
+    0,
+    "true",
+    [1],
+    {"a": 1},
+    'é"q\\',
+    1 << 70,
+    -3,
+    1.0,
+    {"b": [None]},
+    "nil",
+    10**18,
+    "",
+    0.0,
+]
 KEYS: list[Any] = [0, "0", True, 1, "x y", None, 1.0]
 REAL_TIME_MODELS = {"strict-serializable", "strong-snapshot-isolation", "strong-read-committed", "strong-read-uncommitted", "linearizable"}
 DECIDED = sorted({

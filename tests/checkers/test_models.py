@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from splitbrain.checkers.list_append import ListAppend
-from splitbrain.checkers.models import model_named, prohibited, ruled_out, strongest, load_model_table, weakest
+from splitbrain.checkers.models import load_model_table, model_named, prohibited, ruled_out, strongest, weakest
 from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError

@@ -8,9 +8,9 @@ from splitbrain.checkers.monitors.deadlines import match_deadlines
 from splitbrain.checkers.objects import Linearizable
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
 from tests.checkers.histories_monitors import Simulated
 from tests.checkers.history_lines import history as written
 

@@ -7,9 +7,9 @@ import pytest
 
 from splitbrain.checkers.monitors import PriorityQueue, Queue, SetObject, Stack, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.history import History
-from splitbrain.harness.core.op import Op
 from testkit.checkers.oracle_monitors import KINDS, random_history
 from tests.checkers.histories_monitors import Simulated
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.check.case import CheckRequest, known_models
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.history.formats import jsonl
 
 REGISTER = [("write", 1), ("write", 2)], [("read", None)]
 SET = [("add", 1), ("add", 2)]
@@ -46,7 +46,16 @@ OPS = {
 }
 SETTINGS = {"semaphore": {"permits": 2}}
 # the outcome of the changing ops and of the observing ops; None leaves them out
-OUTCOMES = [("ok", None), ("ok", "fail"), ("ok", "info"), ("ok", "open"), ("fail", "fail"), ("info", "info"), (None, "fail"), (None, "info")]
+OUTCOMES = [
+    ("ok", None),
+    ("ok", "fail"),
+    ("ok", "info"),
+    ("ok", "open"),
+    ("fail", "fail"),
+    ("info", "info"),
+    (None, "fail"),
+    (None, "info"),
+]
 # the empty result of each observing op
 EMPTY = {"contains": False, "holds": False, "dump": {}, "read-init": 0, "drain": [], "watch": []}
 NOT_EMPTY = {"echo", "cas", "acquire", "release", "insert", "order", "inc", "poll"}

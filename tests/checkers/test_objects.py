@@ -11,7 +11,7 @@ from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
 from splitbrain.harness.history.history import History
 from testkit.checkers import histories_objects as made
-from tests.checkers.object_examples import LINEARIZABLE, check, history, get_only_anomaly
+from tests.checkers.object_examples import LINEARIZABLE, check, get_only_anomaly, history
 
 
 def get_explanation(anomaly):

@@ -9,8 +9,8 @@ import pytest
 from splitbrain.checkers.objects import make_model
 from splitbrain.checkers.objects import search as searching
 from splitbrain.checkers.objects import window as shrinking
-from splitbrain.checkers.objects.partition import partition_history, get_vocabulary
 from splitbrain.checkers.objects.model import UNKNOWN, Act
+from splitbrain.checkers.objects.partition import get_vocabulary, partition_history
 from splitbrain.checkers.objects.search import search_model
 from splitbrain.harness.core.errors import HistoryError
 from testkit.checkers import oracle_objects as oracle

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.objects import Linearizable
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
-from tests.checkers.object_examples import check, history, get_only_anomaly
+from splitbrain.harness.core.errors import UsageError
+from tests.checkers.object_examples import check, get_only_anomaly, history
 
 TICKETS = Path(__file__).resolve().parents[2] / "examples" / "tickets.py"
 TAKEN = "0 invoke take\n1 invoke take\n0 ok take 1\n1 ok take 2\n0 invoke give 1\n0 ok give 1\n2 invoke take\n2 ok take 2"

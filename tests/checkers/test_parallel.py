@@ -9,11 +9,11 @@ import pytest
 
 from splitbrain.checkers.linearizable import fast
 from splitbrain.checkers.list_append import checker as list_append
-from splitbrain.harness.compiled import parallel
-from splitbrain.harness.history.formats import awdit, jsonl, plume
-from splitbrain.harness.history.arrays.session_columns import SessionColumns
 from splitbrain.harness.check import assumptions, checking
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.compiled import parallel
+from splitbrain.harness.history.arrays.session_columns import SessionColumns
+from splitbrain.harness.history.formats import awdit, jsonl, plume
 from tests.harness.random_histories import generate_ops
 
 

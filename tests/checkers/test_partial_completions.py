@@ -9,9 +9,9 @@ from splitbrain.checkers.rw_register import RwRegister
 from splitbrain.checkers.serial import Serial
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.history.history import History
 
 
 def partial_completion_history(write, value, outcome="info", told=1):

@@ -10,18 +10,18 @@ import pytest
 from splitbrain.checkers.rw_register import RwRegister, verify_witness
 from splitbrain.checkers.rw_register.checker import check_register_txns as judge_txns
 from splitbrain.checkers.rw_register.dependencies import infer_dependencies
-from splitbrain.checkers.rw_register.version_order import infer_assumed_claims
 from splitbrain.checkers.rw_register.phenomena import find_phenomena
+from splitbrain.checkers.rw_register.version_order import infer_assumed_claims
 from splitbrain.checkers.rw_register.versions import Versions
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError, UsageError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.op import Op
 from testkit.checkers import oracle_rw_register as oracle
 from testkit.checkers.oracle_serial import random_history as histories_serial
-from tests.checkers.list_append_examples import renumber, history, serial
+from tests.checkers.list_append_examples import history, renumber, serial
 from tests.checkers.rw_register_examples import ONE_OF_EACH, overlapped, r, w
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"

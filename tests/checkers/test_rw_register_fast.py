@@ -6,15 +6,15 @@ import msgspec
 import pytest
 
 from splitbrain.checkers import conventions
-from splitbrain.checkers.rw_register import RwRegister, checker, dependencies, array_anomalies, verify_witness
-from splitbrain.checkers.rw_register.checker import check_register_txns
+from splitbrain.checkers.rw_register import RwRegister, array_anomalies, checker, dependencies, verify_witness
 from splitbrain.checkers.rw_register.array_anomalies import check_register_columns
+from splitbrain.checkers.rw_register.checker import check_register_txns
 from splitbrain.checkers.rw_register.large import facts_if_serial, try_serial_order
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
-from testkit.checkers.compare_rw_register import STRICT, with_file_columns, diff_paths, corrupt_history
+from splitbrain.harness.history.history import History
+from testkit.checkers.compare_rw_register import STRICT, corrupt_history, diff_paths, with_file_columns
 from testkit.checkers.oracle_rw_register import random_history
 from tests.checkers.list_append_examples import renumber
 from tests.checkers.rw_register_examples import ONE_OF_EACH, delay_some, valid_history

@@ -7,8 +7,8 @@ import pytest
 
 from splitbrain.checkers.rw_register import RwRegister, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from tests.checkers.list_append_examples import renumber
 from tests.checkers.rw_register_examples import ONE_OF_EACH, delay_some, valid_history
 

@@ -9,14 +9,14 @@ from splitbrain.checkers.rw_register import RwRegister, checker
 from splitbrain.checkers.rw_register import fast as fast_path
 from splitbrain.checkers.rw_register.arrays import build_problem_from_columns
 from splitbrain.checkers.rw_register.checker import check_register_txns
-from splitbrain.checkers.rw_register.compiled import problem_to_arrays, load_compiled_loops
+from splitbrain.checkers.rw_register.compiled import load_compiled_loops, problem_to_arrays
 from splitbrain.checkers.rw_register.fast import has_serial_order
 from splitbrain.checkers.rw_register.large import facts_if_serial
-from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, OrderProblem, is_valid_order, find_serial_order, build_order_problem
+from splitbrain.checkers.rw_register.serial_order import PLAIN_LOOPS, OrderProblem, build_order_problem, find_serial_order, is_valid_order
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
+from splitbrain.harness.history.history import History
 from testkit.checkers.oracle_rw_register import find_holding_models, random_history
 from tests.checkers.list_append_examples import serial
 from tests.checkers.rw_register_examples import ONE_OF_EACH, valid_history
@@ -83,7 +83,9 @@ def test_plain_and_compiled_loops_find_the_same_order(clients):
         steps, arrays = build_order_problem(txns), problem_to_arrays(build_order_problem(txns))
         order = find_serial_order(steps)
         assert order is not None and list(find_serial_order(arrays, load_compiled_loops())) == order
-        assert is_valid_order(steps, order) and is_valid_order(arrays, find_serial_order(arrays, load_compiled_loops()), load_compiled_loops())
+        assert is_valid_order(steps, order) and is_valid_order(
+            arrays, find_serial_order(arrays, load_compiled_loops()), load_compiled_loops()
+        )
 
 
 def test_compiled_and_plain_loops_give_up_alike():

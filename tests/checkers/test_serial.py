@@ -11,9 +11,9 @@ from splitbrain.checkers.serial.decide import MODELS, decide_model
 from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_serial import tpcc_like, valid_history
 from tests.checkers.serial_examples import history, together
 

@@ -7,8 +7,8 @@ from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.sessions import MonotonicReads, MonotonicWrites, ReadYourWrites, Sessions, WritesFollowReads, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from tests.checkers.sequential_examples import history, lagging
 
 CHECKERS = (MonotonicReads, MonotonicWrites, ReadYourWrites, WritesFollowReads)

@@ -8,13 +8,13 @@ import msgspec
 import pytest
 
 from splitbrain.checkers.set_full import SetFull, verify_witness
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.read import read_history
 from testkit.checkers.histories_set import valid_set_history
 
 

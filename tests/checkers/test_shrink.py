@@ -8,13 +8,13 @@ from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.list_append import ListAppend
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.shrink import objects, transactions
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.case import Budget, Case, CheckRequest
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.shrink import shrink
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_linearizable, oracle_list_append, oracle_set_full
 from testkit.checkers.histories_list_append import valid_history
 from tests.checkers.history_lines import history as written

@@ -14,8 +14,8 @@ from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_set_full
 from testkit.checkers.special_purpose import CASES, case, compare, distribution
-from tests.checkers.history_lines import history as lines_of
 from tests.checkers.history_lines import check_lines, put
+from tests.checkers.history_lines import history as lines_of
 
 HISTORIES = 500
 
@@ -81,4 +81,6 @@ def test_inserts_of_two_sessions_are_not_ordered_by_real_time():
     loose = check_lines(PredicateG2(), History(lines_of(*lines).ops, {"order": "session"}))
     assert ([anomaly.kind for anomaly in loose.anomalies], loose.not_models) == (["concurrent"], ["serializable"])
     own = [*put(0, "insert", '["k",[1,null]]'), *put(0, "insert", '["k",[null,1]]')]
-    assert [anomaly.kind for anomaly in check_lines(PredicateG2(), History(lines_of(*own).ops, {"order": "session"})).anomalies] == ["process"]
+    assert [anomaly.kind for anomaly in check_lines(PredicateG2(), History(lines_of(*own).ops, {"order": "session"})).anomalies] == [
+        "process"
+    ]

@@ -9,8 +9,8 @@ from splitbrain.checkers.staleness import Staleness, verify_witness
 from splitbrain.checkers.staleness.report import format_staleness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers import oracle_memory, oracle_staleness
 from testkit.checkers.compare_staleness import check, compare
 
@@ -103,8 +103,8 @@ def test_random_histories_are_measured_as_the_definition_says(kind):
 
 
 def test_message_uses_the_singular_for_one_version():
-    from splitbrain.harness.history.history import History
     from splitbrain.harness.core.op import Op
+    from splitbrain.harness.history.history import History
 
     lines = [(0, "write", 1, 1), (0, "write", 2, 2), (1, "read", None, 1)]
     ops = [

@@ -8,9 +8,9 @@ from splitbrain.checkers.not_recovered import NotRecovered
 from splitbrain.checkers.stats import Stats
 from splitbrain.checkers.unexpected_exit import UnexpectedExit
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.history.history import History
 
 
 def history(*ended):

@@ -7,15 +7,15 @@ import msgspec
 import pytest
 
 import splitbrain
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.core.errors import TooManyOrders
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.check import verify
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.check.verify import UNVERIFIED, check_and_verify
+from splitbrain.harness.core.errors import TooManyOrders
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.verdict import Anomaly, Verdict
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.read import read_history
 from testkit.checkers import histories_list_append, histories_sessions, special_purpose
 from tests.harness import runs
 

@@ -5,8 +5,8 @@ import pytest
 from splitbrain.checkers.watch import Watch, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 
 
 class HistoryBuilder:
@@ -119,9 +119,13 @@ def test_crashed_write_may_have_any_free_revision_but_streams_must_agree():
     shown = HistoryBuilder().crashed("a", 1).put("b", 2, 2).watch(event(1, "a", 1), event(2, "b", 2)).watch(event(2, "b", 2))
     assert judge(shown).counts == {"watch-resume": 1}
     assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, prev=7))).valid is True
-    assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 1).watch(event(1, "a", 2, prev=7))).counts == {"watch-prev": 1}  # no revision is free
+    assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 1).watch(event(1, "a", 2, prev=7))).counts == {
+        "watch-prev": 1
+    }  # no revision is free
     assert judge(HistoryBuilder().crashed("a", 7).put("a", 2, 2).watch(event(2, "a", 2, create=False))).valid is True
-    assert judge(HistoryBuilder().watch(event(1, "a", 1)).crashed("a", 1)).counts == {"watch-phantom-event": 1}  # it began after the stream had ended
+    assert judge(HistoryBuilder().watch(event(1, "a", 1)).crashed("a", 1)).counts == {
+        "watch-phantom-event": 1
+    }  # it began after the stream had ended
 
 
 def test_crashed_write_with_known_revision_explains_no_other_value():
@@ -206,5 +210,10 @@ def test_event_with_two_possible_writes_leaves_other_keys_unknown(before):
 
 
 def test_two_placed_crashed_writes_explain_no_other_value():
-    ops = ambiguous_event_history().put("a", 8, 4).put("a", 9, 6).watch(event(3, "a", 2), event(4, "a", 8), event(6, "a", 9, prev=2), start=2, key="a")
+    ops = (
+        ambiguous_event_history()
+        .put("a", 8, 4)
+        .put("a", 9, 6)
+        .watch(event(3, "a", 2), event(4, "a", 8), event(6, "a", 9, prev=2), start=2, key="a")
+    )
     assert judge(ops).counts == {"watch-prev": 1}

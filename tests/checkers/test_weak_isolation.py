@@ -12,14 +12,14 @@ from splitbrain.checkers.weak_isolation.fast import compile_all
 from splitbrain.checkers.weak_isolation.graph import BaseOrder
 from splitbrain.checkers.weak_isolation.levels import Level, check_levels
 from splitbrain.checkers.weak_isolation.reads_from import ReadsFrom
+from splitbrain.harness.check.case import known_models
 from splitbrain.harness.check.protocol import CheckContext
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.arrays.session_columns import read_plume
 from splitbrain.harness.history.formats import plume
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.arrays.session_columns import read_plume
 from splitbrain.harness.history.sessions import SessionTxn, build_session_history
-from splitbrain.harness.check.case import known_models
-from splitbrain.harness.core.op import Op
 from testkit.checkers.histories_sessions import LEVEL, PLANTS, as_history, as_plume, plant, valid
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
@@ -147,7 +147,9 @@ def test_planted_anomalies_are_found_by_name(name):
     verdict = check(history, level)
     assert verdict.valid is False and verdict.counts == {name: 1}
     assert verdict.holds == list(LEVELS_WEAKEST_FIRST[: LEVELS_WEAKEST_FIRST.index(level)])[-1:]
-    assert verdict.anomalies[0].rules_out[: 3 - LEVELS_WEAKEST_FIRST.index(level)] == list(LEVELS_WEAKEST_FIRST[LEVELS_WEAKEST_FIRST.index(level) :])
+    assert verdict.anomalies[0].rules_out[: 3 - LEVELS_WEAKEST_FIRST.index(level)] == list(
+        LEVELS_WEAKEST_FIRST[LEVELS_WEAKEST_FIRST.index(level) :]
+    )
     for weaker in LEVELS_WEAKEST_FIRST[: LEVELS_WEAKEST_FIRST.index(level)]:
         assert check(history, weaker).valid is True
 

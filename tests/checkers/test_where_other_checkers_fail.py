@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.case import Budget, Case, CheckRequest, known_models
 from splitbrain.harness.check.checking import check_case, check_path
+from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers.histories_linearizable import valid_history
 
 TOP = Path(__file__).resolve().parents[2]

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from splitbrain.checkers.acts import list_acts, acts_by_key
+from splitbrain.checkers.acts import acts_by_key, list_acts
 from splitbrain.checkers.bank import Bank
 from splitbrain.checkers.causal_reverse import CausalReverse
 from splitbrain.checkers.counter import Counter
@@ -14,9 +14,9 @@ from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.errors import HistoryError, UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
-from tests.checkers.history_lines import done, history, check_lines, put, list_messages
+from splitbrain.harness.history.history import History
+from tests.checkers.history_lines import check_lines, done, history, list_messages, put
 
 # unique ids
 
@@ -337,10 +337,13 @@ def test_key_must_be_contested_for_a_valid_verdict():
 
 def test_read_with_only_the_later_row_is_causal_reverse():
     verdict = check_lines(CausalReverse(), [*put(0, "write", 1), *put(1, "write", 2), *done("2@n1", "read", "[2]")])
-    assert list_messages(verdict) == ["read #4 on n1 has 2 (written by #2) and lacks 1, whose write #0 had ended at #1, before that one began"]
+    assert list_messages(verdict) == [
+        "read #4 on n1 has 2 (written by #2) and lacks 1, whose write #0 had ended at #1, before that one began"
+    ]
     assert (verdict.anomalies[0].kind, verdict.not_models) == ("realtime", ["strong-snapshot-isolation"])
     assert (
-        check_lines(CausalReverse(), [*put(0, "write", 1), *put(1, "write", 2), *done(2, "read", "[2]")], expected="serializable").valid is True
+        check_lines(CausalReverse(), [*put(0, "write", 1), *put(1, "write", 2), *done(2, "read", "[2]")], expected="serializable").valid
+        is True
     )
     own = check_lines(CausalReverse(), [*put(0, "write", 1), *put(0, "write", 2), *done(2, "read", "[2]")])
     assert (own.anomalies[0].kind, own.not_models) == ("process", ["strong-session-snapshot-isolation"])

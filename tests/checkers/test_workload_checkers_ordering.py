@@ -8,12 +8,12 @@ from splitbrain.checkers.causal import Causal
 from splitbrain.checkers.exceptions import Exceptions
 from splitbrain.checkers.monotonic import Monotonic
 from splitbrain.checkers.replicas import Replicas
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.core.op import Op
-from tests.checkers.history_lines import done, history, check_lines, put, list_messages
+from splitbrain.harness.history.history import History
+from tests.checkers.history_lines import check_lines, done, history, list_messages, put
 
 # causal
 
@@ -102,7 +102,9 @@ def test_ops_of_a_key_that_overlap_have_no_known_order():
 def test_one_process_that_goes_back_breaks_the_guarantee_of_that_pair(first, second, model):
     verdict = check_lines(Monotonic(), [*done(0, first, 5), *done(0, second, 4)])
     assert (verdict.valid, verdict.counts, verdict.not_models) == (False, {"nonmonotonic-value": 1}, [model])
-    assert list_messages(verdict) == [f"{first} #0 (process 0) gave 5; {second} #2 of the same process, which began after that had ended, gave 4"]
+    assert list_messages(verdict) == [
+        f"{first} #0 (process 0) gave 5; {second} #2 of the same process, which began after that had ended, gave 4"
+    ]
     other = check_lines(Monotonic(), [*done(0, first, 5), *done(1, second, 4)], expected="sequential")
     assert (other.valid, other.not_models) == (True, ["linearizable"])
 
@@ -156,7 +158,9 @@ def test_write_between_dumps_makes_its_key_unknown():
     assert check_lines(Replicas(), [*crashed, *dump_lines(n1={"b": 1}, n2={})]).valid is False
     assert check_lines(Replicas(), ["7 invoke add 1", *dump_lines(n1={"b": 1}, n2={})]).valid == "unknown"
     assert check_lines(Replicas(), ["7 invoke add 1", "7 ok add 1", *dump_lines(n1={"b": 1}, n2={})]).valid is False
-    assert check_lines(Replicas(), [*dump_lines(n1={"b": 1}, n2={}), *put(7, "write", '{"key":"b","value":2}')]).valid is False  # it came later
+    assert (
+        check_lines(Replicas(), [*dump_lines(n1={"b": 1}, n2={}), *put(7, "write", '{"key":"b","value":2}')]).valid is False
+    )  # it came later
     assert check_lines(Replicas(), ["7 invoke read", *dump_lines(n1={"b": 1}, n2={})]).valid is False
 
 

@@ -18,8 +18,8 @@ from splitbrain.checkers.replicas import Replicas
 from splitbrain.checkers.total_queue import TotalQueue
 from splitbrain.checkers.unique_ids import UniqueIds
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from testkit.checkers.interleave import interleave
 
 SIZE = 1500

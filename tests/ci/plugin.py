@@ -70,7 +70,9 @@ class Runner:
 
     def _choose_share(self, slow, seconds):
         cases = [
-            selection.Case(item.nodeid, seconds.get(strip_parameters(item.nodeid), UNMEASURED_S), is_cluster(item), has_marker(item, "smoke"))
+            selection.Case(
+                item.nodeid, seconds.get(strip_parameters(item.nodeid), UNMEASURED_S), is_cluster(item), has_marker(item, "smoke")
+            )
             for item in slow
             if not has_marker(item, "long")
         ]

@@ -5,9 +5,9 @@ from pathlib import Path
 
 from hypothesis import strategies as st
 
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.infer import infer_model
 
 FOLDER = tempfile.TemporaryDirectory()
 PATH = Path(FOLDER.name) / "history"

@@ -5,17 +5,17 @@ import time
 from types import SimpleNamespace
 
 from splitbrain.checkers.set_full import SetFull
+from splitbrain.harness.check.case import extract_phases
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.case import extract_phases
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Access, Node, Target
-from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.set import SetWorkload
 from tests.harness.fake_fault_backend import FakeFaultBackend
 

@@ -17,7 +17,9 @@ def build_command(*arguments):
 
 def splitbrain(*arguments, cwd=None, env=None, timeout=120):
     """Run the command and return the finished process. Assert that it printed no traceback."""
-    done = subprocess.run(build_command(*arguments), cwd=cwd, capture_output=True, text=True, timeout=timeout, env={**os.environ, **(env or {})})
+    done = subprocess.run(
+        build_command(*arguments), cwd=cwd, capture_output=True, text=True, timeout=timeout, env={**os.environ, **(env or {})}
+    )
     assert "Traceback" not in done.stdout + done.stderr, done.stderr
     return done
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core.errors import LostError, SetupError, Unsupported
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]

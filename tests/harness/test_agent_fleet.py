@@ -6,13 +6,13 @@ import signal
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from splitbrain.harness.clusters.backends.agent import AgentPlane
-from splitbrain.harness.clusters.backends.fleet import AgentFleet, merge_mechanisms, merge_evidence, split_command
+from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone
+from splitbrain.harness.clusters.backends.fleet import AgentFleet, merge_evidence, merge_mechanisms, split_command
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
-from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentError
+from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from testkit.nemeses.lab import NET, needs_lab
-from tests.nemeses.host_lab import HostsWithoutTools, Hosts
+from tests.nemeses.host_lab import Hosts, HostsWithoutTools
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

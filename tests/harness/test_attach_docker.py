@@ -7,11 +7,11 @@ from pathlib import Path
 import docker
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.nemeses.agent.clock.clocks import is_patched
-from testkit.harness.docker_clusters import make_cluster, docker_unavailable_reason
+from testkit.harness.docker_clusters import docker_unavailable_reason, make_cluster
 from testkit.harness.docker_target import Echo
 from tests.harness.manual_faults import CONNECT, manual_fault, until
 

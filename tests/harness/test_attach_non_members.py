@@ -7,13 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.non_members import find_non_members
 from splitbrain.harness.clusters.docker.endpoints import try_connect
 from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
+from splitbrain.harness.clusters.docker.non_members import find_non_members
+from splitbrain.harness.core.node_roles import list_serving_nodes, make_target_site
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.readiness import await_node
-from splitbrain.harness.core.node_roles import make_target_site, list_serving_nodes
 from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.readiness import await_node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -97,7 +97,9 @@ DOWN = make_container("web", status="Exited (1) 1 second ago", command="web")
 )
 def test_container_exit_is_classified(ended, code, apart, known, kind):
     node = Node("n1", 0, "x", ended["Names"][0].lstrip("/"))
-    end = classify_exit(FakeEngine(*THREE_REDIS, ended), SimpleNamespace(may_have_killed=lambda node: False), node, code, "bye", apart, known)
+    end = classify_exit(
+        FakeEngine(*THREE_REDIS, ended), SimpleNamespace(may_have_killed=lambda node: False), node, code, "bye", apart, known
+    )
     assert (end.kind, end.finished) == (kind, kind == "job-finished")
     assert end.says.startswith("n1 ") and (end.finished or end.says.endswith("it said last: bye"))
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.core.aliases import resolve_names, list_node_aliases, resolve_name
-from splitbrain.harness.core.protocols.cluster import Attach
-from splitbrain.harness.clusters.docker.attach import select_containers, find_nodes
+from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
+from splitbrain.harness.core.aliases import list_node_aliases, resolve_name, resolve_names
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target import Node
 from tests.harness.fake_compose import THREE_REDIS, FakeEngine, make_container
 
@@ -89,12 +89,16 @@ def test_paused_container_is_excluded_or_rejected_if_named():
             select_containers(project, attach)
         assert refused.value.way_out == "docker unpause shop_web_1"
     with pytest.raises(SetupError) as refused:
-        select_containers(FakeEngine(make_container("web", status=PAUSED), make_container("db", status="Exited (1) 1 hour ago")), Attach(compose="shop"))
+        select_containers(
+            FakeEngine(make_container("web", status=PAUSED), make_container("db", status="Exited (1) 1 hour ago")), Attach(compose="shop")
+        )
     assert refused.value.way_out == "docker unpause shop_web_1; docker start shop_db_1"
 
 
 def test_find_nodes_includes_down_node_but_not_finished_job():
-    project = FakeEngine(*THREE_REDIS[:1], make_container("redis", 2, "Exited (137) 2 hours ago"), make_container("job", status="Exited (0) x", command="x"))
+    project = FakeEngine(
+        *THREE_REDIS[:1], make_container("redis", 2, "Exited (137) 2 hours ago"), make_container("job", status="Exited (0) x", command="x")
+    )
     assert labels(find_nodes(project, Attach(compose="shop"), must_run=False)) == ["shop_redis_1", "shop_redis_2"]
 
 
@@ -146,7 +150,10 @@ def test_empty_service_name_is_rejected():
 def test_container_is_found_by_every_alias(name):
     (node,) = select_containers(FakeEngine(*THREE_REDIS), Attach(containers=(name,))).nodes
     assert node.label == "shop_redis_2"
-    assert [each.key for each in resolve_name(name, list_node_aliases(select_containers(FakeEngine(*THREE_REDIS), Attach(compose="shop")).nodes))] == ["n2"]
+    assert [
+        each.key
+        for each in resolve_name(name, list_node_aliases(select_containers(FakeEngine(*THREE_REDIS), Attach(compose="shop")).nodes))
+    ] == ["n2"]
 
 
 def test_ambiguous_or_duplicate_name_is_rejected():

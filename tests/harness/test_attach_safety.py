@@ -7,14 +7,14 @@ from types import SimpleNamespace
 import pytest
 from docker.errors import NotFound
 
-from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.clusters.docker.attach import find_nodes
 from splitbrain.harness.clusters.docker.helper import agent_argv
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, _writable_mounts
 from splitbrain.harness.clusters.docker.nodes import REMOVED, NodeContainers
 from splitbrain.harness.core.errors import SetupError, Unsupported, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach, NodeLocation
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core.protocols.target import Node
 
 pytestmark = pytest.mark.cluster

@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.check.budget import Job, run_jobs
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.verdict import Verdict
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

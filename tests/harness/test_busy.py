@@ -5,9 +5,9 @@ import sys
 
 import pytest
 
-from splitbrain.harness.core.util import deadlines
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.clusters.backends import agent_link
+from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.util import deadlines
 from testkit import virtual_time
 
 SLOW_AGENT = """

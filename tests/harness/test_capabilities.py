@@ -4,9 +4,9 @@ from typing import ClassVar
 
 import pytest
 
-from splitbrain.harness.core.protocols.capabilities import Counter, RemovableSet, Set, client_of, missing
 from splitbrain.harness.cli.commands.show_command import show_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.capabilities import Counter, RemovableSet, Set, client_of, missing
 from splitbrain.harness.store.resolve import list_supported_workloads
 
 

@@ -4,13 +4,13 @@ import random
 
 import pytest
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.causes import RunFaults, find_downtimes
 from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.verdict import Anomaly, Downtime
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Anomaly, Downtime
 
 S = 1_000_000_000
 NODES = {"n1": "node", "n2": "node", "n3": "node"}
@@ -40,7 +40,9 @@ def list_downtimes(history, roles=NODES, serving=()):
 
 
 def test_all_nodes_are_down_at_once_where_their_faults_overlap():
-    history = make_fault_history(("kill", ["n1", "n2"], 1, 5), ("pause", ["n3"], 1, 9), ("power", ["n3"], 3, 7), ("kill", ["n1", "n2", "n3"], 10, None))
+    history = make_fault_history(
+        ("kill", ["n1", "n2"], 1, 5), ("pause", ["n3"], 1, 9), ("power", ["n3"], 3, 7), ("kill", ["n1", "n2", "n3"], 10, None)
+    )
     assert list_downtimes(history) == [(3, 5, "", False), (10, None, "", False)]
     (first, last) = find_downtimes(fault_intervals(history), NODES)
     assert first.text() == "all 3 nodes were down at once from 3.0 s to 5.0 s"

@@ -10,12 +10,12 @@ from splitbrain.checkers.objects.checker import Linearizable
 from splitbrain.checkers.sequential import CausalRegister
 from splitbrain.checkers.sessions import Sessions
 from splitbrain.checkers.staleness import Staleness
+from splitbrain.harness.check.case import Budget, CheckRequest, read_case
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.case import Budget, CheckRequest, read_case
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.checking import check_path
 
 
 def write_ops(tmp_path, *ops, name="history.jsonl"):

@@ -16,7 +16,9 @@ from splitbrain.harness.clusters.clients.relay_control import ClientRelay, clien
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.target import Node
 
-pytestmark = pytest.mark.skipif(not client_partition_mechanism().works, reason=f"clients cannot be cut off here: {client_partition_mechanism().why}")
+pytestmark = pytest.mark.skipif(
+    not client_partition_mechanism().works, reason=f"clients cannot be cut off here: {client_partition_mechanism().why}"
+)
 N1, N2 = Node("n1", 0), Node("n2", 1)
 BOTH = [(ALL_CLIENTS, "n1"), ("n1", ALL_CLIENTS)]
 
@@ -87,7 +89,10 @@ async def test_partition_stalls_data_and_delivers_it_after_the_heal(side, node):
     assert node.got == b"hello " and node.came == 1
     figures = await side.undo("1")
     assert figures["exercised"] and figures["in_place"] and side.traces() == []
-    assert {(pair["src"], pair["dst"]): pair["dropped"] > 0 for pair in figures["pairs"]} == {(ALL_CLIENTS, "n1"): True, ("n1", ALL_CLIENTS): False}
+    assert {(pair["src"], pair["dst"]): pair["dropped"] > 0 for pair in figures["pairs"]} == {
+        (ALL_CLIENTS, "n1"): True,
+        ("n1", ALL_CLIENTS): False,
+    }
     assert await asyncio.wait_for(reader.readexactly(4), 5) == b"late"
     assert await side.undo("1") == {"exercised": False, "in_place": True}  # a second call does nothing
 

@@ -8,9 +8,9 @@ import xml.etree.ElementTree as xml
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.clusters.backends.agent import AgentPlane
-from splitbrain.harness.report.chart import HEIGHT, WIDTH, draw_line_chart, choose_ticks
+from splitbrain.harness.core.protocols.cluster import NodeLocation
+from splitbrain.harness.report.chart import HEIGHT, WIDTH, choose_ticks, draw_line_chart
 from splitbrain.harness.report.panels.clocks import draw_clock_chart, format_clock_table
 from splitbrain.harness.run.clock_offsets import compute_offsets, watch_clocks
 from splitbrain.nemeses.agent.clock import vdso

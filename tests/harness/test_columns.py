@@ -8,11 +8,11 @@ import msgspec
 import numpy as np
 import pytest
 
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays import pieces as pieces_module
 from splitbrain.harness.history.arrays.columns import read_columns
 from splitbrain.harness.history.formats.jepsen_edn import _parse_ops
 from splitbrain.harness.history.formats.jsonl import _read_lines
-from splitbrain.harness.core.op import Op
 
 RESULT = {True: 1, False: 2}
 

@@ -9,16 +9,16 @@ import threading
 
 import pytest
 
-from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.report.panels.commands import format_command_output, summarize_commands
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.results import Results
 from splitbrain.nemeses.agent.processes.process import identify_process
-from tests.harness.runs import wait_until_false, splitbrain
+from tests.harness.runs import splitbrain, wait_until_false
 
 HARNESS = """import os, threading
-from splitbrain.harness.clusters.commands import run_here
-run_here(["sh", "-c", "sleep 60 & echo $! >$PLACE.new; mv $PLACE.new $PLACE; wait"], {}, 60, threading.Event())"""
+from splitbrain.harness.clusters.commands import run_local_command
+run_local_command(["sh", "-c", "sleep 60 & echo $! >$PLACE.new; mv $PLACE.new $PLACE; wait"], {}, 60, threading.Event())"""
 
 
 def shell(command, limit_s=20, **env):

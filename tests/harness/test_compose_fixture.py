@@ -11,7 +11,11 @@ from splitbrain.harness.testing.compose import ComposeProjects
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 
-pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+]
 COMPOSE = """
 version: "2.4"
 services:

@@ -8,11 +8,11 @@ import tomli_w
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.composition import compose_schedule, discover_moves
-from splitbrain.harness.experiments.search.loop import SearchSettings, SearchLoop
-from splitbrain.harness.experiments.search.credit import TraitScores, Step, credit_steps
+from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
+from splitbrain.harness.experiments.search.credit import Step, TraitScores, credit_steps
+from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
+from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
 from splitbrain.nemeses.schedule.line import COMMON_KEYS
 
@@ -25,7 +25,10 @@ def list_move_names(plan):
 
 def test_moves_match_the_plans_random_faults():
     assert list_move_names(Plan("etcd", nemesis=["kill"])) == {"kill of one", "kill of the primary", "kill of all"}
-    assert list_move_names(Plan("quorum_store", nemesis=["pause"])) == {"pause of one", "pause of majority"}  # no primary, a minority is one
+    assert list_move_names(Plan("quorum_store", nemesis=["pause"])) == {
+        "pause of one",
+        "pause of majority",
+    }  # no primary, a minority is one
     alone = list_move_names(Plan("etcd", nodes=1, nemesis=["default"]))
     assert "power of one" in alone and not any("partition" in name or not name.endswith(" of one") for name in alone)
 
@@ -52,7 +55,9 @@ def test_every_composed_schedule_can_be_run(plan, tmp_path):
 
 
 def test_fault_parameter_named_every_is_not_parsed_as_a_line_key(tmp_path):
-    assert {(name, key) for name in list_registered("faults") for key in find("faults", name).params if key in COMMON_KEYS} == {("scheduling", "every")}
+    assert {(name, key) for name in list_registered("faults") for key in find("faults", name).params if key in COMMON_KEYS} == {
+        ("scheduling", "every")
+    }
     (tmp_path / "s.toml").write_text('[[line]]\nat = "1s"\nfault = "scheduling"\nevery = "140ms"\n')
     (line,) = set_up(Plan("etcd", schedule=str(tmp_path / "s.toml"))).schedule(["n1"]).lines
     assert (line.at, line.params["every"]) == ((1.0,), 0.14)

@@ -11,12 +11,12 @@ from hypothesis import strategies as st
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import HistoryError, SetupError
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history import write_edn
-from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values as values_of
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values as values_of
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.core.op import Op
 
 CORPORA = Path(__file__).resolve().parents[2].parent / "shared" / "corpora"
 text = st.text(st.characters(codec="utf-8", exclude_characters="\x00"), max_size=6)

@@ -6,7 +6,7 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.experiments import specs
-from splitbrain.harness.experiments.counterexample import convert_counterexample, build_replay_plan, read_replay
+from splitbrain.harness.experiments.counterexample import build_replay_plan, convert_counterexample, read_replay
 from splitbrain.harness.run.steps import read_steps
 from tests.harness.counterexamples import STALE_READ, parse_actions
 

@@ -16,8 +16,8 @@ import uvloop
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.run.client_worker import ClientWorker
-from testkit.harness.docker_clusters import leftovers_of, docker_unavailable_reason
-from tests.harness.runs import start_command, build_command, find_only_run, wait_until_false, find_marked_pids, splitbrain, wait_for_phase
+from testkit.harness.docker_clusters import docker_unavailable_reason, leftovers_of
+from tests.harness.runs import build_command, find_marked_pids, find_only_run, splitbrain, start_command, wait_for_phase, wait_until_false
 
 # quorum_store with a client that dies once a fault is in place; with LIES, it first reads a value that nobody wrote.
 TARGET = """
@@ -77,11 +77,11 @@ def test_library_calling_exit_0_gives_unknown_and_leaves_no_nodes_in_relay_mode(
 @pytest.mark.cluster
 @pytest.mark.slow
 def test_an_internal_error_late_in_a_run_keeps_its_verdict(tmp_path):
-    broken = "from splitbrain.harness.run.load_driver import Drive\nDrive._final = None\n"
+    broken = "from splitbrain.harness.run.load_driver import LoadDriver\nDrive._run_final_reads = None\n"
     (tmp_path / "sitecustomize.py").write_text(broken)
     done, output, folder = run_dying(tmp_path, "pass", "--time-limit", "1", LIES="1", PYTHONPATH=str(tmp_path))
     assert done.returncode == 1 and "INVALID" in output and "Splitbrain itself failed: TypeError" in output, done.stderr
-    assert "drive.py" in (folder / "crash.txt").read_text()
+    assert "load_driver.py" in (folder / "crash.txt").read_text()
 
 
 @pytest.mark.cluster
@@ -125,7 +125,9 @@ def test_a_closed_pipe_does_not_change_the_exit_code(tmp_path):
     reading, writing = os.pipe()
     os.close(reading)
     with os.fdopen(writing, "w") as closed:
-        assert subprocess.run(build_command("check", tmp_path / "h.jsonl", "--as", "register"), stdout=closed, stderr=closed).returncode == 1
+        assert (
+            subprocess.run(build_command("check", tmp_path / "h.jsonl", "--as", "register"), stdout=closed, stderr=closed).returncode == 1
+        )
 
 
 SIGNALLED = """

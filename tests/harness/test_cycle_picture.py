@@ -32,7 +32,9 @@ def test_register_cycles_are_drawn_with_their_reads():
         for anomaly in RwRegister().check(recorded, CheckContext()).anomalies:
             if anomaly.witness.get("edges") and not anomaly.type.startswith("causality"):
                 graph = build_cycle_graph(anomaly, list_drawings(anomaly)[0])
-                assert len(networkx.find_cycle(graph)) == len(anomaly.witness["edges"]) and format_dot([anomaly]).startswith("digraph"), type_
+                assert len(networkx.find_cycle(graph)) == len(anomaly.witness["edges"]) and format_dot([anomaly]).startswith("digraph"), (
+                    type_
+                )
                 drawn += 1
     assert drawn > 10
     text = format_dot(RwRegister().check(REGISTERS["G2-item"], CheckContext()).anomalies[:1])
@@ -48,7 +50,9 @@ def test_edges_attach_to_the_micro_ops_that_cause_them():
 
 
 def test_each_possible_write_order_gets_its_own_cycle():
-    blind = concurrent_history([["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]])
+    blind = concurrent_history(
+        [["r", "j", []], ["append", "i", 1], ["append", "k", 1]], [["r", "i", []], ["append", "j", 1], ["append", "k", 2]]
+    )
     either = lists(read_list_txns(blind), "snapshot-isolation").anomalies[0]
     assert [one.title for one in list_drawings(either)] == [
         "G-single-item: if T2 came before T1 in k",

@@ -11,20 +11,20 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.commands.diff_command import DiffOptions, _compare
-from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
+from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.engine import LABEL, Engine, run_labels
 from splitbrain.harness.clusters.docker.images import recipe_tag
-from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.read_only import open_containers
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.targets.etcd import Etcd
 from splitbrain.targets.quorum_store import QuorumStore
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from tests.harness.fake_replicas import NODES, Held
-from tests.harness.runs import start_command, splitbrain, wait_for_phase
+from tests.harness.runs import splitbrain, start_command, wait_for_phase
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -9,7 +9,7 @@ import pytest
 from docker.errors import APIError, NotFound
 
 from splitbrain.harness.clusters.docker import address_restore as docker_homes
-from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, free_below, read_addresses, describe_address_change
+from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, describe_address_change, free_below, read_addresses
 
 pytestmark = pytest.mark.cluster
 
@@ -229,7 +229,10 @@ def test_containers_start_without_placeholders_and_the_change_is_reported():
     docker.create_container = refused
     assert restore_addresses(docker, {"db": before}) == {}
     now = addresses_of(docker, ["db"])["db"]
-    assert describe_address_change(before, now) == "172.18.0.2 now, not 172.18.0.3, on the network net" and describe_address_change(now, now) == ""
+    assert (
+        describe_address_change(before, now) == "172.18.0.2 now, not 172.18.0.3, on the network net"
+        and describe_address_change(now, now) == ""
+    )
 
 
 @pytest.mark.parametrize(

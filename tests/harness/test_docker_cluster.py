@@ -15,15 +15,15 @@ import pytest
 import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.endpoints import Forwarder, try_connect
-from splitbrain.harness.clusters.docker.engine import Engine, run_labels, is_owner_alive
-from splitbrain.harness.clusters.docker.images import helper_tag, ensure_images, recipe_tag
+from splitbrain.harness.clusters.docker.engine import Engine, is_owner_alive, run_labels
+from splitbrain.harness.clusters.docker.images import ensure_images, helper_tag, recipe_tag
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service
-from testkit.harness.docker_clusters import TOP, images, leftovers_of, make_cluster, until, docker_unavailable_reason  # noqa: F401  (pytest finds it by name)
+from testkit.harness.docker_clusters import TOP, docker_unavailable_reason, images, leftovers_of, make_cluster, until  # noqa: F401  (pytest finds it by name)
 from testkit.harness.docker_target import PORT, PROGRAM, Echo, query_node
 from testkit.nemeses.tour import Tour
 
@@ -314,10 +314,10 @@ from pathlib import Path
 sys.path.insert(0, {top!r})
 from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
-from testkit.harness.docker_clusters import make
+from testkit.harness.docker_clusters import make_cluster
 async def main():
     attach = Attach(containers=tuple(sys.argv[3].split(","))) if len(sys.argv) > 3 else Attach()
-    cluster = make(Path(sys.argv[1]), sys.argv[2], attach=attach)
+    cluster = make_cluster(Path(sys.argv[1]), sys.argv[2], attach=attach)
     await cluster.up()
     if not attach: await cluster.start(["n1", "n2", "n3"])
     await cluster.plane.cut("1", [("n1", "n2"), ("n2", "n1")])

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from splitbrain.harness.clusters.docker.context import Endpoint, Tls, normalize_address, find_engine_endpoint
+from splitbrain.harness.clusters.docker.context import Endpoint, Tls, find_engine_endpoint, normalize_address
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.core.errors import SetupError
 
@@ -121,7 +121,9 @@ def test_tls_settings_come_from_the_environment_or_context(monkeypatch, home):
     context(folder, "with", "tcp://h:1", ca=b"", cert=b"", key=b"")
     context(folder, "without", "tcp://h:1")
     context(folder, "trusting", "tcp://h:1", skip=True)
-    assert find_engine_endpoint({"DOCKER_CONTEXT": "with"}).tls is not None and find_engine_endpoint({"DOCKER_CONTEXT": "without"}).tls is None
+    assert (
+        find_engine_endpoint({"DOCKER_CONTEXT": "with"}).tls is not None and find_engine_endpoint({"DOCKER_CONTEXT": "without"}).tls is None
+    )
     assert find_engine_endpoint({"DOCKER_CONTEXT": "trusting"}).tls == Tls(verify=False)
     with pytest.raises(SetupError, match=r"context is 'gone', which does not exist(.|\n)*docker context ls"):
         find_engine_endpoint({"DOCKER_CONTEXT": "gone"})

@@ -8,13 +8,13 @@ import pytest
 
 from splitbrain.harness.cli.diagnostics.manual_fault import FaultResult
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.core.protocols.cluster import NodeLocation
-from splitbrain.harness.clusters.docker.damage import record_damage, describe_damage
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.docker.damage import describe_damage, record_damage
 from splitbrain.harness.clusters.docker.folders import describe_folders
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core.protocols.target import Node
 from splitbrain.nemeses.bit_flip import BitFlip
 

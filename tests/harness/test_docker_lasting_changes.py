@@ -9,18 +9,22 @@ import threading
 import docker
 import pytest
 
-from splitbrain.harness.clusters.docker.non_members import find_non_members
+from splitbrain.harness.cli.diagnostics.draft import DRAFT_TEMPLATE
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import helper_tag
 from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.cli.diagnostics.draft import DRAFT_TEMPLATE
+from splitbrain.harness.clusters.docker.non_members import find_non_members
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 
-pytestmark = [pytest.mark.cluster, pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")]
+pytestmark = [
+    pytest.mark.cluster,
+    pytest.mark.docker,
+    pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker"),
+]
 SERVE = """exec python3 -uc 'import socket
 server, clients = socket.create_server(("", 4100)), []; print("listening")
 while True: clients.append(server.accept())'"""

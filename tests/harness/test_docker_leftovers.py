@@ -51,7 +51,10 @@ def test_containers_shared_with_a_live_run_are_left_alone(monkeypatch):
     monkeypatch.setattr(docker_leftovers, "_undo", lambda engine, run, attached: (undone.append((run, attached)), (0, [], [], []))[1])
     assert docker_leftovers._heal(None, False, print) == (1, 0)
     assert undone == [("dddddd", ["db-1"])]
-    assert docker_leftovers.attached_by_other_runs(None, "dddddd") == {"web-1"} and docker_leftovers.attached_by_other_runs(None, "aaaaaa") == set()
+    assert (
+        docker_leftovers.attached_by_other_runs(None, "dddddd") == {"web-1"}
+        and docker_leftovers.attached_by_other_runs(None, "aaaaaa") == set()
+    )
 
 
 def test_run_that_starts_during_heal_is_not_taken_for_dead(monkeypatch):

@@ -10,10 +10,10 @@ from pathlib import Path
 import docker
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import BASE
-from testkit.harness.docker_clusters import TOP, leftovers_of, make_cluster, until, docker_unavailable_reason
+from splitbrain.harness.core.protocols.cluster import Attach
+from testkit.harness.docker_clusters import TOP, docker_unavailable_reason, leftovers_of, make_cluster, until
 from testkit.harness.docker_target import Echo
 
 pytestmark = [
@@ -125,9 +125,9 @@ import asyncio, sys
 from pathlib import Path
 sys.path.insert(0, {top!r})
 from splitbrain.harness.core.protocols.cluster import Attach
-from testkit.harness.docker_clusters import make
+from testkit.harness.docker_clusters import make_cluster
 async def main():
-    cluster = make(Path(sys.argv[1]), sys.argv[2], attach=Attach(containers=tuple(sys.argv[3].split(","))))
+    cluster = make_cluster(Path(sys.argv[1]), sys.argv[2], attach=Attach(containers=tuple(sys.argv[3].split(","))))
     await cluster.up()
     await cluster.plane.stop("1", ["n1", "n3"], 5.0)
     await cluster.plane.kill("2", ["n2"])

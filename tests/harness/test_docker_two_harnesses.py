@@ -8,12 +8,12 @@ import docker
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker import pipe
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.images import BASE
-from testkit.harness.docker_clusters import make_cluster, docker_unavailable_reason
+from splitbrain.harness.core.protocols.cluster import Attach
+from testkit.harness.docker_clusters import docker_unavailable_reason, make_cluster
 from testkit.harness.docker_target import Echo
 
 pytestmark = [

@@ -8,10 +8,10 @@ import pytest
 from docker.errors import NotFound
 
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
+from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.engine import ROLE
 from splitbrain.harness.clusters.docker.helper import EXIT_MARK
 from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.created import remove_run
 
 pytestmark = pytest.mark.cluster
 
@@ -67,7 +67,9 @@ class RecordingEngine:
 
 
 def test_devices_are_freed_with_another_versions_helper():
-    engine = RecordingEngine(["splitbrain/helper:old", "splitbrain/helper:newer"], json.dumps({"removed": ["the volume on /dev/loop3"], "left": []}))
+    engine = RecordingEngine(
+        ["splitbrain/helper:old", "splitbrain/helper:newer"], json.dumps({"removed": ["the volume on /dev/loop3"], "left": []})
+    )
     assert remove_run(engine, "r1") == (3, [])
     ((image, command, host),) = engine.made
     assert image == "splitbrain/helper:newer" and command[-3:] == ["volume", "drop", "r1"]

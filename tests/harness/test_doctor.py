@@ -5,9 +5,9 @@ import io
 import pytest
 from rich.console import Console
 
-from splitbrain.harness.cli.diagnostics.probing import ProbeResult, probe_clusters, build_support_rows
 from splitbrain.harness.cli import doctor_faults
 from splitbrain.harness.cli.app import main
+from splitbrain.harness.cli.diagnostics.probing import ProbeResult, build_support_rows, probe_clusters
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.registry import find, list_registered
 
@@ -28,7 +28,9 @@ def test_every_fault_has_a_mechanism_or_a_reason_and_fix_on_every_cluster():
 
 
 def test_each_reason_is_printed_once(monkeypatch):
-    monkeypatch.setattr("splitbrain.harness.cli.diagnostics.probing.probe_clusters", lambda clusters: {"half": PARTLY_WORKING, "none": UNAVAILABLE})
+    monkeypatch.setattr(
+        "splitbrain.harness.cli.diagnostics.probing.probe_clusters", lambda clusters: {"half": PARTLY_WORKING, "none": UNAVAILABLE}
+    )
     console = Console(width=120, record=True, file=io.StringIO())
     doctor_faults.print_faults(console, ["half", "none"])
     shown = console.export_text()

@@ -6,19 +6,19 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.harness.core import generators as gen
+from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.op import INVOKE
 from splitbrain.harness.core.protocols.capabilities import ErrorTable, Register
 from splitbrain.harness.core.protocols.cluster import Status
-from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.protocols.fault import Running
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.op import INVOKE
+from splitbrain.harness.core.protocols.target import Access, Node, Target
+from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
 from splitbrain.harness.core.readiness import await_recovery
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.load_driver import LoadDriver
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.events import EventLog
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Access, Node, Target
-from splitbrain.harness.core.protocols.workload import Workload, WorkloadContext
 from tests.harness.fake_fault_backend import FakeFaultBackend
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -17,13 +17,13 @@ from types import SimpleNamespace
 
 import pytest
 
+from splitbrain.harness.check import budget
 from splitbrain.harness.clusters import service_process
 from splitbrain.harness.core.errors import SetupError, UsageError
-from splitbrain.harness.experiments.machines import WorkerResult, _unpack_result
-from splitbrain.harness.check import budget
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.verdict import Verdict
-from tests.harness.runs import build_command, wait_until_false, find_marked_pids, splitbrain
+from splitbrain.harness.experiments.machines import WorkerResult, _unpack_result
+from tests.harness.runs import build_command, find_marked_pids, splitbrain, wait_until_false
 
 TOP = Path(__file__).parents[2]
 SOURCE_FOLDERS = ("harness", "checkers", "nemeses", "workloads", "targets", "specs")

@@ -10,7 +10,7 @@ from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 from tests.harness.junit_rules import find_violations
-from tests.harness.wheel import TOP, make_offline_env, build_wheel
+from tests.harness.wheel import TOP, build_wheel, make_offline_env
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

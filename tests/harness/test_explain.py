@@ -5,10 +5,10 @@ import json
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.history.history import History
+from splitbrain.harness.report.explain import explain_anomaly
 from testkit.harness.stored_runs import write_stored_run
 
 STALE_READ = [  # (process, type, f, value): process 2 reads 1 after 2 was written and acknowledged; around it much that does not matter
@@ -73,7 +73,9 @@ def test_a_lock_held_twice_says_why_nothing_can_come_next(tmp_path, capsys):
     assert "Which of them could act next, before #3 returns:" in output or "Which of them could act next, before #2 returns:" in output
 
 
-@pytest.mark.parametrize(("ops", "left", "type_"), [(STALE_READ, 6, "nonlinearizable"), (WRITE_SKEW, 4, "G2-item"), (LOCK, 4, "nonlinearizable")])
+@pytest.mark.parametrize(
+    ("ops", "left", "type_"), [(STALE_READ, 6, "nonlinearizable"), (WRITE_SKEW, 4, "G2-item"), (LOCK, 4, "nonlinearizable")]
+)
 def test_minimized_history_still_has_the_anomaly(tmp_path, capsys, ops, left, type_):
     model = ["--as", "mutex"] if ops is LOCK else []
     out = tmp_path / "small.jsonl"

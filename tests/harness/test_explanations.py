@@ -4,10 +4,10 @@ import json
 
 import pytest
 
+from splitbrain.harness.core.verdict import Anomaly
 from splitbrain.harness.report.summary import format_summary
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Anomaly
-from tests.harness.scripted_runs import RunBuilder, run_cli, get_verdict_line, build_lossy_set
+from tests.harness.scripted_runs import RunBuilder, build_lossy_set, get_verdict_line, run_cli
 
 
 def keyed(value, key="k"):
@@ -131,7 +131,10 @@ def test_two_primaries_are_named_whatever_the_verdict(tmp_path, capsys, kept):
     ],
 )
 def test_a_failover_and_shards_are_not_two_primaries(tmp_path, capsys, sightings, said):
-    assert get_verdict_line(run_cli(capsys, "check", build_lossy_set().primaries(*sightings).write(tmp_path / "run"))[1], "two primaries") == said
+    assert (
+        get_verdict_line(run_cli(capsys, "check", build_lossy_set().primaries(*sightings).write(tmp_path / "run"))[1], "two primaries")
+        == said
+    )
 
 
 def test_acknowledgement_is_attributed_to_the_client_and_not_its_node(tmp_path, capsys):
@@ -147,7 +150,9 @@ def test_a_change_of_primary_in_a_quiet_time_is_named_with_the_loss(tmp_path, ca
 
 @pytest.mark.parametrize(("cut", "blamed"), [((3.5, 30), True), ((3.5, 6), False)])
 def test_a_known_finding_blames_its_fault_only_if_most_cases_had_it(tmp_path, capsys, cut, blamed):
-    script = RunBuilder("register", "etcd", target_options={"reads": "serializable"}, consistency="linearizable").fault("partition", "n2", *cut)
+    script = RunBuilder("register", "etcd", target_options={"reads": "serializable"}, consistency="linearizable").fault(
+        "partition", "n2", *cut
+    )
     for second in range(4, 24, 2):
         key = f"k{second}"
         script.op(second, 0, "write", keyed(1, key)).op(second + 0.2, 0, "write", keyed(2, key))
@@ -222,7 +227,9 @@ def test_custom_rule_without_a_model_is_not_reported_as_linearizable(tmp_path, c
 def test_nodes_without_clients_are_counted(tmp_path, capsys):
     script = build_lossy_set(nodes=7, compose="shop", cluster="docker")
     script.cluster = {"serving": ["n1"]}
-    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "tested").endswith("7 nodes, 1 of them with clients")
+    assert get_verdict_line(run_cli(capsys, "check", script.write(tmp_path / "run"))[1], "tested").endswith(
+        "7 nodes, 1 of them with clients"
+    )
 
 
 @pytest.mark.parametrize("kept", [10, 20])
@@ -268,10 +275,14 @@ def test_leftovers_and_unexercised_conditions_are_never_truncated(valid):
     results = Results(1, "x", valid, "long " * 400, anomalies=[Anomaly("mine", "long " * 400)], left_behind=[left])
     results.coverage = {"not_exercised": ["no failover happened"]}
     text = "\n".join(format_summary(results))
-    assert get_verdict_line(text, "left") == left and get_verdict_line(text, "not exercised") == ("" if valid is False else "no failover happened")
+    assert get_verdict_line(text, "left") == left and get_verdict_line(text, "not exercised") == (
+        "" if valid is False else "no failover happened"
+    )
 
 
 def test_the_example_is_a_violation_and_not_an_allowed_anomaly_of_its_type(tmp_path, capsys):
-    script = RunBuilder("counter", consistency="eventual-consistency").op(1, 0, "add", 5).op(1.5, 1, "read", None, 0).op(46, 1, "read", None, 0)
+    script = (
+        RunBuilder("counter", consistency="eventual-consistency").op(1, 0, "add", 5).op(1.5, 1, "read", None, 0).op(46, 1, "read", None, 0)
+    )
     code, out, _ = run_cli(capsys, "check", script.fault("partition", "n2", 4, 8).write(tmp_path / "run"))
     assert code == 1 and get_verdict_line(out, "when") == "wrong at 46.0 s" and "none is needed" not in out

@@ -4,13 +4,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
 from splitbrain.harness.check.verify import REJECTED
+from splitbrain.harness.cli.commands.maelstrom_explore import ExploreResult, _report_no_anomaly
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
+from splitbrain.harness.core.verdict import Verdict
 from splitbrain.harness.maelstrom.explore import check
 from splitbrain.harness.maelstrom.explore.simulation import Execution
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.verdict import Verdict
 
 
 def test_an_unknown_verdict_is_recorded_with_its_reason(monkeypatch):

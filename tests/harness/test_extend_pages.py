@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from testkit.harness.doc_steps import build_script, iter_steps, find_failed_steps
+from testkit.harness.doc_steps import build_script, find_failed_steps, iter_steps
 from tests.harness.wheel import TOP
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

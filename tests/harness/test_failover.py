@@ -3,8 +3,8 @@
 import pytest
 
 from splitbrain.harness.cli.commands.run_command import _apply_measured_failover
-from splitbrain.harness.experiments import failover
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.experiments import failover
 from splitbrain.harness.store.plan import Plan
 
 S = 10**9

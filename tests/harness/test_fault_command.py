@@ -11,15 +11,15 @@ from types import SimpleNamespace
 import docker
 import pytest
 
+from splitbrain.harness.cli.app import main
 from splitbrain.harness.cli.diagnostics.manual_fault import ManualFault
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
 from splitbrain.harness.clusters.docker.images import recipe_tag
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.store.plan import Plan
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from testkit.harness.docker_target import Echo
 from tests.harness.manual_faults import CONNECT, manual_fault, until

@@ -8,7 +8,7 @@ import pytest
 from splitbrain.harness.check.final_wait import describe_final_wait
 from splitbrain.harness.run import final_wait as catching_up
 from splitbrain.harness.run.load_driver import LARGE_READ_TIMEOUT_S
-from tests.harness.lagging_database import Client, PlainTarget, LaggingDatabase, run_set_workload
+from tests.harness.lagging_database import Client, LaggingDatabase, PlainTarget, run_set_workload
 
 
 class TargetWithInSync(PlainTarget):

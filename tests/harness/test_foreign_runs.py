@@ -9,12 +9,12 @@ import zipfile
 
 import pytest
 
-from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.cli.app import main
 from splitbrain.harness.check.case import CheckRequest, read_case
+from splitbrain.harness.cli.app import main
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.runs import create_run_folder
-from tests.harness.foreign import MARKER_CODE, STRICT, TARGET, WORKLOAD, run_cli_process, get, write_history, write_run, write_verdict
+from tests.harness.foreign import MARKER_CODE, STRICT, TARGET, WORKLOAD, get, run_cli_process, write_history, write_run, write_verdict
 
 
 class User:

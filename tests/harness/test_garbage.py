@@ -18,7 +18,7 @@ def load(name):
 
 
 def test_garbage_files_give_verdict_or_clear_error(tmp_path, monkeypatch):
-    for name in ("garbage", "proof"):
+    for name in ("garbage", "validation"):
         monkeypatch.setitem(sys.modules, name, None)
         load(name)
     proof = load("prove_garbage")

@@ -15,7 +15,12 @@ def make_invocation(time):
 
 
 def test_soonest_rule():
-    none, pending, early, late = Candidate(None, "n"), Candidate(PENDING, "p"), Candidate(make_invocation(1), "e"), Candidate(make_invocation(2), "l")
+    none, pending, early, late = (
+        Candidate(None, "n"),
+        Candidate(PENDING, "p"),
+        Candidate(make_invocation(1), "e"),
+        Candidate(make_invocation(2), "l"),
+    )
     for other in (pending, early, late):
         assert pick_soonest(none, other) is other and pick_soonest(other, none) is other
     for other in (early, late):

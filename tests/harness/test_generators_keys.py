@@ -66,7 +66,10 @@ def test_a_keys_generator_sees_its_own_values(keyed):
         seen.append((event.type, event.value))
         return child
 
-    keyed_invocations(gen.clients(keyed(make_key_source(2), lambda key: gen.OnUpdate(note, [a("w", key + "a"), gen.synchronize(a("w", key + "b"))]))), clients=1)
+    keyed_invocations(
+        gen.clients(keyed(make_key_source(2), lambda key: gen.OnUpdate(note, [a("w", key + "a"), gen.synchronize(a("w", key + "b"))]))),
+        clients=1,
+    )
     wanted = [("invoke", "k0a"), ("ok", "k0a"), ("invoke", "k0b"), ("invoke", "k1a"), ("ok", "k1a"), ("invoke", "k1b")]
     assert [event for event in seen if event[1][-1] == "a" or event[0] == "invoke"] == wanted
 

@@ -86,10 +86,10 @@ sys.exit(guarded(["check", {str(extend / "client.log")!r}, "--format", {str(exte
 def test_programs_written_for_former_versions_run(installed, tmp_path, name):
     program = (FORMER / f"{name}.txt").read_text()
     same = """
-import splitbrain.harness.core.protocols.workload, harness.workload
-import splitbrain.nemeses.schedule.schedule_file
+import harness.workload, splitbrain.nemeses.schedule.schedule_file
+from splitbrain.harness.core.protocols import workload
 assert splitbrain.nemeses.schedule.__spec__.name == "splitbrain.nemeses.schedule"
-assert harness.workload is splitbrain.harness.core.protocols.workload and splitbrain.harness.core.protocols.workload.__spec__.name == "splitbrain.harness.core.protocols.workload"
+assert harness.workload is workload and workload.__spec__.name == "splitbrain.harness.core.protocols.workload"
 """
     done = run_program(installed, tmp_path, program + same)
     assert (done.returncode, done.stderr) == (0, "")

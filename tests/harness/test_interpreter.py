@@ -9,8 +9,8 @@ import pytest
 
 from splitbrain.harness.core import generators as gen
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal, NotJson
 
@@ -85,7 +85,9 @@ def complete_blocking(op):
     return make_completion(op)
 
 
-@pytest.mark.parametrize(("act", "blocking"), [(make_completion, False), (complete_later, False), (complete_blocking, True)], ids=["inline", "async", "blocking"])
+@pytest.mark.parametrize(
+    ("act", "blocking"), [(make_completion, False), (complete_later, False), (complete_blocking, True)], ids=["inline", "async", "blocking"]
+)
 def test_all_kinds_of_clients(tmp_path, act, blocking):
     run = Run(tmp_path, {i: ScriptedWorker(act, blocking) for i in range(3)})
     summary = run.go(gen.limit(30, lambda: make_op()))
@@ -140,7 +142,9 @@ def test_info_retires_the_process_and_the_generator_sees_the_old_one(tmp_path):
 
     worker = ScriptedWorker(lambda op: make_completion(op, "info"))
     run = Run(tmp_path, {0: worker, 1: ScriptedWorker(make_completion), "nemesis": ScriptedWorker(lambda op: make_completion(op, "info"))})
-    run.go(gen.any_of(gen.on_threads(lambda t: t == 0, gen.OnUpdate(note, [make_op(), make_op()])), gen.nemesis([make_op("k"), make_op("k")])))
+    run.go(
+        gen.any_of(gen.on_threads(lambda t: t == 0, gen.OnUpdate(note, [make_op(), make_op()])), gen.nemesis([make_op("k"), make_op("k")]))
+    )
     assert seen == [("invoke", 0, 0), ("info", 0, 0), ("invoke", 2, 2), ("info", 2, 2)]
     assert worker.retired == 2
     assert [p for p, type_, f in run.short() if f == "k"] == ["nemesis"] * 4  # the nemesis goes on under its name

@@ -10,8 +10,8 @@ import textwrap
 import pytest
 
 from splitbrain.harness.core.errors import HistoryError, SplitbrainError
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.core.op import INFO, INVOKE, OK, Op
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.journal import Journal
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -8,14 +8,14 @@ import numpy as np
 import pytest
 
 from splitbrain.checkers.stats import tally
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.arrays import edn_scan, pieces, txn_kernels
-from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
-from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
-from splitbrain.harness.history.formats import jepsen_edn, jsonl
-from splitbrain.harness.history.raw_ops import convert_raw_ops
 from splitbrain.harness.check import assumptions, checking
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays import edn_scan, pieces, txn_kernels
+from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
+from splitbrain.harness.history.formats import jepsen_edn, jsonl
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
+from splitbrain.harness.history.raw_ops import convert_raw_ops
 from tests.harness.decoded_columns import decode_transactions
 from tests.harness.random_histories import generate_ops
 
@@ -190,7 +190,10 @@ def test_matching_completion_replaces_micro_ops_of_its_invocation():
     meeting = [(process, "invoke", "txn", [["r", process, None]]) for process in (1, 1 + txn_kernels.CALL_SLOTS)]
     assert read_micro_ops(encode_lines(*meeting, (1, "ok", "txn", [saw]))) == [[tuple(saw)], [("r", 1 + txn_kernels.CALL_SLOTS, None)]]
     more = [saw, ["r", 2, [2]]]
-    assert read_micro_ops(encode_lines(meeting[0], (2, "invoke", "txn", [reads]), (1, "ok", "txn", more))) == [[*map(tuple, more)], [tuple(reads)]]
+    assert read_micro_ops(encode_lines(meeting[0], (2, "invoke", "txn", [reads]), (1, "ok", "txn", more))) == [
+        [*map(tuple, more)],
+        [tuple(reads)],
+    ]
 
 
 def test_double_space_in_edn_list_is_one_separator():

@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.clusters.docker.shared_namespaces import SharedNamespaces, NodeSharedNamespaces
-from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
+from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
+from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.target import Node
 
 ON_HOST = "it uses the network of its host"

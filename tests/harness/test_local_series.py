@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.experiments.matrix_results import Measurement, keep, read_measurements
-from splitbrain.harness.core.registry import find
 from splitbrain.harness.store.events import read_events
-from tests.harness.runs import start_command, wait_until_false, read_phases, find_marked_pids
+from tests.harness.runs import find_marked_pids, read_phases, start_command, wait_until_false
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -25,7 +25,9 @@ def test_sigterm_ends_a_matrix_as_ctrl_c_does(tmp_path):
     (row,) = read_matrix_rows(find("targets", "quorum_store").matrix, "tunable quorums")
     kept = Measurement(row.pattern, "off", 1, "local", 1, True, False, mark=row.fingerprint("off"))
     keep(tmp_path / "matrix-quorum_store.jsonl", kept)
-    matrix = start_command("matrix", "quorum_store", "--pattern", row.pattern, "--sides", "off,on", "--seeds", 3, "--jobs", 2, "--store", tmp_path)
+    matrix = start_command(
+        "matrix", "quorum_store", "--pattern", row.pattern, "--sides", "off,on", "--seeds", 3, "--jobs", 2, "--store", tmp_path
+    )
     assert wait_until_false(lambda: len(in_fault_phase(tmp_path)) < 2, 60)
     for _ in range(2):  # as `timeout` does: the command, and then its group
         os.kill(matrix.pid, signal.SIGTERM)

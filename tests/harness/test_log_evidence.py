@@ -12,7 +12,9 @@ DISCARDED, PRIMARY, CRASHED, MEMBER = range(4)
 
 
 def select_texts(*texts, nodes=(), most=4):
-    return [wrote.text for wrote in select_relevant_lines([LogLine(at * S, f"n{at}", text) for at, text in enumerate(texts, 1)], nodes, most)]
+    return [
+        wrote.text for wrote in select_relevant_lines([LogLine(at * S, f"n{at}", text) for at, text in enumerate(texts, 1)], nodes, most)
+    ]
 
 
 @pytest.mark.parametrize(

@@ -8,18 +8,24 @@ import msgspec
 import pytest
 from docker.errors import APIError
 
-from splitbrain.harness.cli.diagnostics.look import SystemReport, ProjectReport, NodeRow, _inspect_system, _apply_survey, select_only_system
-from splitbrain.harness.cli.commands.look_command import format_run_command, format_risky_command
-from splitbrain.harness.clusters.docker.facts import _read_file_variables, parse_listening_ports
-from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances, describe_undetected, detect_systems
-from splitbrain.harness.core.errors import Definite, SetupError, UsageError
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.resolve import check_fit, supports_workload, make_target, list_supported_workloads
-from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.cli.commands.look_command import format_risky_command, format_run_command
 from splitbrain.harness.cli.diagnostics.draft import write_draft
+from splitbrain.harness.cli.diagnostics.look import NodeRow, ProjectReport, SystemReport, _apply_survey, _inspect_system, select_only_system
+from splitbrain.harness.clusters.detection import (
+    adopt_instance_options,
+    describe_undetected,
+    detect_instances,
+    detect_systems,
+    instance_for_node,
+)
+from splitbrain.harness.clusters.docker.facts import _read_file_variables, parse_listening_ports
+from splitbrain.harness.core.errors import Definite, SetupError, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import check_fit, list_supported_workloads, make_target, supports_workload
 from splitbrain.targets.redis import Redis
 
 SECRET = "s3cret of the stall"
@@ -156,7 +162,9 @@ def found(**more):
 
 def test_suggested_command_spells_out_all_automatic_choices():
     one = found()
-    _apply_survey(one, Survey(roles={"n1": "replica"}, failover_s=7.0, holds="7 keys", losing={"kill": "why"}, schedule="abandoned-primary"))
+    _apply_survey(
+        one, Survey(roles={"n1": "replica"}, failover_s=7.0, holds="7 keys", losing={"kill": "why"}, schedule="abandoned-primary")
+    )
     assert one.nodes[0].role == "replica" and set(one.losing) >= {"kill", "bit_flip"}
     plan = Plan(target="", compose="my shop", time_limit=60, target_options={"password": "env:PW"})
     shows = "--workload set --schedule abandoned-primary -o password=env:PW -o T=7 --time-limit 60"

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from tests.harness.sshd import SshSandbox, find_free_port, check_openssh
+from tests.harness.sshd import SshSandbox, check_openssh, find_free_port
 
 SECRET = "s3cret of the host"
 pytestmark = [

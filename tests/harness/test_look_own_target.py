@@ -5,12 +5,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from splitbrain.harness.cli.diagnostics import look
 from splitbrain.harness.cli.commands import look_command
+from splitbrain.harness.cli.diagnostics import look
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.store.plan import Plan
 
 TARGET = """
 import splitbrain as sb

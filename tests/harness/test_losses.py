@@ -6,15 +6,15 @@ from itertools import combinations
 import pytest
 
 from splitbrain.checkers.set_full import SetFull
-from splitbrain.harness.check.protocol import CheckContext, Phase
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.circumstances import annotate_causes
 from splitbrain.harness.check.losses import Gap, ReadResult, find_gaps, group_into_losses
+from splitbrain.harness.check.protocol import CheckContext, Phase
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.cause import _describe_events, _describe_other_cases
 from splitbrain.harness.report.summary import MAX_LINES, format_summary
 from splitbrain.harness.store.results import Results, combine_verdicts
-from splitbrain.harness.core.verdict import Anomaly, AtEnd, Example, Happened, Verdict, Wrote
 from tests.harness.lossy_runs import NODES, S, check_lossy_history, make_lossy_history
 
 TICKS = History([Op(index, index * S, 0, "ok", "x", None, node="n1") for index in range(30)])
@@ -54,7 +54,9 @@ def test_the_gap_of_an_item_is_from_its_last_read_to_the_first_that_misses_it(se
 
 def test_summary_shows_what_was_lost_and_what_happened_then():
     everywhere = {"pairs": [["n1", "n2"], ["n2", "n1"], ["n1", "n3"], ["n3", "n1"]]}
-    history = make_lossy_history(("partition", everywhere, 4.9, 20.5), ("kill", {"nodes": ["n1"]}, 22, 24), ("clock", {"nodes": ["n3"]}, 30, 31))
+    history = make_lossy_history(
+        ("partition", everywhere, 4.9, 20.5), ("kill", {"nodes": ["n1"]}, 22, 24), ("clock", {"nodes": ["n3"]}, 30, 31)
+    )
     moved = {"time": 23 * S, "event": "primary-changed", "before": ["n1"], "primaries": ["n2"], "unseen_s": 0.5}
     assert format_summary(check_lossy_history(history, moved)) == [
         "INVALID  store/x: 150 of 200 acknowledged adds (75 %) are on no node (lost-write)",
@@ -97,7 +99,9 @@ def test_loss_without_fault_is_reported_and_summary_stays_short():
 
 
 def test_user_checker_may_be_invalid_without_anomalies():
-    assert format_summary(combine_verdicts("x", {"mine": Verdict(False, reason="the bill is wrong")}, "", [])) == ["INVALID  x: the bill is wrong"]
+    assert format_summary(combine_verdicts("x", {"mine": Verdict(False, reason="the bill is wrong")}, "", [])) == [
+        "INVALID  x: the bill is wrong"
+    ]
     assert format_summary(combine_verdicts("x", {"mine": Verdict(False)}, "", [])) == ["INVALID  x: a checker rejected it"]
 
 

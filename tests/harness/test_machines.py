@@ -15,10 +15,10 @@ import pytest
 
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.experiments import batch, machines
-from splitbrain.harness.experiments.machines import _pack_arguments, is_exposed, use_scheduler, run_on_worker
+from splitbrain.harness.experiments.machines import _pack_arguments, is_exposed, run_on_worker, use_scheduler
 from splitbrain.harness.store.plan import Plan, write_plan
 from splitbrain.harness.store.toml_file import load_toml
-from tests.harness.runs import wait_until_false, splitbrain
+from tests.harness.runs import splitbrain, wait_until_false
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.write import write_history
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.history.write import write_history
 from tests.checkers.histories_eventual import FINAL, PAUSE, add, read, write_edn
 
 STALE_COUNTER = [add(0, 2), read(1, 0), read(1, 2, FINAL), read(0, 2, FINAL)]

@@ -10,20 +10,20 @@ from urllib.parse import quote, quote_plus
 
 import pytest
 
-from splitbrain.harness.core import masking
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.clusters.detection import adopt_instance_options
+from splitbrain.harness.core import masking
 from splitbrain.harness.core.errors import UsageError, summarize_error
 from splitbrain.harness.core.masking import mask, mask_option, register_secrets
 from splitbrain.harness.core.op import Op
-from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.core.protocols.containers import Instance
 from splitbrain.harness.store.events import EventLog, read_events
 from splitbrain.harness.store.files import mask_files, write_schedule
 from splitbrain.harness.store.journal import Journal
 from splitbrain.harness.store.plan import Plan, read_plan
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import create_run_folder
-from splitbrain.harness.core.protocols.containers import Instance
-from tests.harness.foreign import run_cli_process, get, write_run
+from tests.harness.foreign import get, run_cli_process, write_run
 
 SECRET = 'Fern9 p@ss/"wörd'
 LEAKY = """

@@ -8,14 +8,20 @@ import pytest
 
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments.batch import merge_plans
 from splitbrain.harness.experiments.broken import replace_line
 from splitbrain.harness.experiments.fairness import InjectedFault, describe_fault_difference
 from splitbrain.harness.experiments.matrix import LineMutation, Row, read_matrix_rows
-from splitbrain.harness.experiments.matrix_results import Measurement, _fill_from_convergence, keep, replace, read_measurements
-from splitbrain.harness.experiments.matrix_table import is_as_expected, select_pattern_results, format_matrix_page, format_matrix_row, find_unfair_pairs
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.resolve import check_fit, make_target, make_workload, load_workload_class
+from splitbrain.harness.experiments.matrix_results import Measurement, _fill_from_convergence, keep, read_measurements, replace
+from splitbrain.harness.experiments.matrix_table import (
+    find_unfair_pairs,
+    format_matrix_page,
+    format_matrix_row,
+    is_as_expected,
+    select_pattern_results,
+)
+from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target, make_workload
 
 FOLDERS = {name: folder for name in list_registered("targets") if (folder := getattr(find("targets", name), "matrix", None))}
 ROWS = [(name, row) for name, folder in FOLDERS.items() for row in read_matrix_rows(folder)]
@@ -141,14 +147,18 @@ def test_matrix_is_as_expected_only_if_all_requested_sides_are():
     assert is_as_expected([ROW], []) is None
     assert is_as_expected([ROW], good[:1], ["off"]) is True  # only what was asked for
     met = [msgspec.structs.replace(good[0], strikes=[PARTITION]), good[1]]
-    assert is_as_expected([ROW], met) is None and is_as_expected([ROW], met, ["on"]) is True  # a pair that met other faults compares nothing
+    assert (
+        is_as_expected([ROW], met) is None and is_as_expected([ROW], met, ["on"]) is True
+    )  # a pair that met other faults compares nothing
     assert is_as_expected([ROW], [*met, make_measurement("on", False, False)]) is False
 
 
 def test_measurements_are_stored_reloaded_and_formatted(tmp_path):
     path = tmp_path / "deep" / "matrix.jsonl"
     assert read_measurements(path, [ROW]) == []
-    first = make_measurement("off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0)
+    first = make_measurement(
+        "off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0
+    )
     first.fingerprint = ROW.fingerprint("off")
     for each in (first, make_measurement("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.fingerprint("on"))):
         keep(path, each)
@@ -174,7 +184,11 @@ def test_cost_says_no_messages_only_if_nodes_reported_metrics():
 def test_pattern_results_come_from_one_cluster():
     pair = [make_measurement("off", False, True, p50_ms=1.0), make_measurement("on", True, True, p50_ms=2.0)]
     there = [msgspec.structs.replace(each, cluster="docker", p50_ms=50.0) for each in pair]
-    assert select_pattern_results(ROW, [*there, *pair]) == pair and select_pattern_results(ROW, there) == there and select_pattern_results(ROW, []) == []
+    assert (
+        select_pattern_results(ROW, [*there, *pair]) == pair
+        and select_pattern_results(ROW, there) == there
+        and select_pattern_results(ROW, []) == []
+    )
     details = format_matrix_page("quorum_store", [ROW], [*there, *pair]).partition("## p")[2]
     assert "p50 1.0 → 2.0 ms" in details and "in 1 of 1" in details
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.cli.app import main
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.util import memory
-from splitbrain.harness.check.budget import Job, run_jobs
 from splitbrain.harness.core.verdict import Verdict
 
 TOP = Path(__file__).resolve().parents[2]

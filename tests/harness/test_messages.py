@@ -5,12 +5,12 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.core.message import BadLine, parse_head, parse_message
+from splitbrain.harness.core.verdict import Anomaly
+from splitbrain.harness.maelstrom.links import LinkQuality, MessageLinks
+from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWins, Linearizable, Sequential, Timestamps
 from splitbrain.harness.report.message_diagram import draw_anomaly_messages
 from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
-from splitbrain.harness.maelstrom.links import MessageLinks, LinkQuality
-from splitbrain.harness.core.message import BadLine, parse_head, parse_message
-from splitbrain.harness.maelstrom.services import RETAINED_STATES, LastWriteWins, Linearizable, Sequential, Timestamps
-from splitbrain.harness.core.verdict import Anomaly
 
 
 def read(key):

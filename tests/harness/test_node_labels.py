@@ -2,7 +2,7 @@
 
 import pytest
 
-from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels, label_nodes_in_data
+from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data, read_node_labels
 
 NAMES = {"n1": "shop_redis_1", "n2": "shop_redis_2"}
 

@@ -4,13 +4,13 @@ import asyncio
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.cluster import Status
+from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.protocols.workload import Workload
 from splitbrain.harness.run import orchestrator
 from splitbrain.harness.run.setup import Setup
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Node, Target
-from splitbrain.harness.core.protocols.workload import Workload
 
 ATTACHED = {"containers": ["web-1"]}
 

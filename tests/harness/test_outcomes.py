@@ -7,14 +7,14 @@ import time
 import pytest
 
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.core.protocols.capabilities import ErrorTable, Result
 from splitbrain.harness.core.errors import Definite, Indefinite
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.core.op import FAIL, INVOKE, OK
+from splitbrain.harness.core.protocols.capabilities import ErrorTable, Result
+from splitbrain.harness.core.protocols.workload import Completion, Workload
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.core.protocols.workload import Completion, Workload
 
 
 class Conflict(Exception):

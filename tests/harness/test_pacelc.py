@@ -11,15 +11,15 @@ from splitbrain.checkers.staleness import Staleness
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.cli.commands.pacelc_command import select_levels
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.target import Quorum
 from splitbrain.harness.experiments.pacelc import pbs, scatter
-from splitbrain.harness.experiments.pacelc.read_lag import measure_read_lags
 from splitbrain.harness.experiments.pacelc.letters import classify_healthy, classify_partitioned
 from splitbrain.harness.experiments.pacelc.level import check_time, collect_round_trips
+from splitbrain.harness.experiments.pacelc.read_lag import measure_read_lags
 from splitbrain.harness.experiments.pacelc.window import OpStatistics, Span, Window, extract_window_history, measure_window
+from splitbrain.harness.history.history import History
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Quorum
 
 MS = 1_000_000
 
@@ -110,7 +110,11 @@ def make_window(reads=ALL_OK, writes=ALL_OK, linearizable=True, stale=0):
         ("C", make_window(), [make_window(NONE_OK, NONE_OK), make_window()]),
         ("C", make_window(), [make_window(ALL_OK, NONE_OK), make_window()]),  # only reads are no availability
         ("-", make_window(linearizable=False, stale=9), [make_window(NONE_OK, NONE_OK), make_window()]),
-        ("-", make_window(NONE_OK), [make_window(NONE_OK, NONE_OK), make_window(NONE_OK, NONE_OK)]),  # nobody is served: neither of the two was bought
+        (
+            "-",
+            make_window(NONE_OK),
+            [make_window(NONE_OK, NONE_OK), make_window(NONE_OK, NONE_OK)],
+        ),  # nobody is served: neither of the two was bought
         ("A", make_window(), [make_window(OpStatistics(100, 90)), make_window()]),
         ("C", make_window(), [make_window(OpStatistics(100, 89)), make_window()]),
         ("?", make_window(), [make_window(OpStatistics(2, 2)), make_window()]),

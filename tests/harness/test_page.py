@@ -6,11 +6,11 @@ import re
 import pytest
 
 from splitbrain.__main__ import guarded
-from splitbrain.harness.cli.commands.open_command import ensure_report_page
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.check.checking import check_case, check_path
+from splitbrain.harness.cli.commands.open_command import ensure_report_page
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.page.faults import build_fault_table
 from splitbrain.harness.report.page.finding import build_findings
 from splitbrain.harness.report.page.write import PAGE_FILE

@@ -7,9 +7,9 @@ import select
 import pytest
 
 from splitbrain.checkers.linearizable.checker import LinearizableRegister
-from splitbrain.harness.cli.app import main
 from splitbrain.harness.check import budget, many_files
 from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.cli.app import main
 
 LINES = (
     '{"index":0,"time":0,"process":0,"type":"invoke","f":"write","value":1}\n{"index":1,"time":1,"process":0,"type":"ok","f":"write","value":1}\n'

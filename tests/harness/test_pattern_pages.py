@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.cli.app import app
-from splitbrain.harness.experiments.matrix import read_matrix_rows
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.experiments.matrix import read_matrix_rows
 from splitbrain.harness.store.resolve import make_target
 
 REPO_ROOT = Path(__file__).parents[2]

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.harness.cli.app import main
-from splitbrain.harness.cli.options import parse_key_values
 from splitbrain.harness.cli.commands.run_command import plan_from_options
+from splitbrain.harness.cli.options import parse_key_values
 from splitbrain.harness.core.env_options import resolve_secrets
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.options import Option, read_options

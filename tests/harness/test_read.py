@@ -5,14 +5,26 @@ import json
 import pytest
 
 from splitbrain.checkers.bank import Bank
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
-from splitbrain.harness.history.formats import detect_format
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
-from splitbrain.harness.check.infer import infer_model
-from tests.harness.history_samples import ARRAY, JSONL, LINE, LOOSE, PLAIN_EDN, RECORDS, STALE, EXPECTED_OPS, to_json_lines, to_rows, write_history_file
+from splitbrain.harness.history.formats import detect_format
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
+from splitbrain.harness.history.read import read_history
+from tests.harness.history_samples import (
+    ARRAY,
+    EXPECTED_OPS,
+    JSONL,
+    LINE,
+    LOOSE,
+    PLAIN_EDN,
+    RECORDS,
+    STALE,
+    to_json_lines,
+    to_rows,
+    write_history_file,
+)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +57,9 @@ def test_only_simple_edn_is_rewritten_as_json():
         "{:time 1, :process 0, :type :ok, :f :txn}\n{:type :ok, :process 1, :time 2, :f :w}\n{:f :txn, :type :ok, :time 3, :process 2}\n"
     )
     for text in (PLAIN_EDN, mixed):  # in `mixed`, one fragment contains another
-        assert [json.loads(line) for line in rewrite_as_json(text.encode()).splitlines()] == [value for _, value in parse_forms(text.encode())]
+        assert [json.loads(line) for line in rewrite_as_json(text.encode()).splitlines()] == [
+            value for _, value in parse_forms(text.encode())
+        ]
     assert rewrite_as_json(RECORDS.encode()) is None
     assert rewrite_as_json(b'{:f :read, :value "a"}') == b'{"f":"read","value":"a"}'
     assert rewrite_as_json(b'{:f :read, :value "a b"}') is None and rewrite_as_json(b'{:f :read, :value "a\\n"}') is None
@@ -72,7 +86,10 @@ def test_keys_outside_of_the_value(tmp_path):
 
 def test_key_field_is_kept_with_null_value(tmp_path):
     text = '{"process":0,"type":"invoke","f":"read","key":"k","value":null}\n{"process":0,"type":"ok","f":"read","key":"k","value":3}\n'
-    assert [op.value for op in read_history(write_history_file(tmp_path, text)).ops] == [{"key": "k", "value": None}, {"key": "k", "value": 3}]
+    assert [op.value for op in read_history(write_history_file(tmp_path, text)).ops] == [
+        {"key": "k", "value": None},
+        {"key": "k", "value": 3},
+    ]
 
 
 def test_porcupines_log(tmp_path):
@@ -178,7 +195,9 @@ def test_out_of_range_time_becomes_zero(tmp_path):
 
 
 def test_edn_forms():
-    assert [value for _, value in parse_forms(rb'#{1 2} {:a/b nil, [1] true} "q\"\n\\" \a -1.5e3 7N 2.50M foo #_ gone #inst "2020" ()')] == [
+    assert [
+        value for _, value in parse_forms(rb'#{1 2} {:a/b nil, [1] true} "q\"\n\\" \a -1.5e3 7N 2.50M foo #_ gone #inst "2020" ()')
+    ] == [
         [1, 2],
         {"a/b": None, "[1]": True},
         'q"\n\\',
@@ -289,4 +308,9 @@ def test_times_with_fractions_are_seconds(tmp_path):
         2 * 10**9,
         225 * 10**7,
     ]
-    assert [op.time for op in read_history(write_history_file(tmp_path, to_json_lines(*STALE, time=[1.0, 2.0, 3.5, 4]))).ops] == [1, 2, 3, 4]
+    assert [op.time for op in read_history(write_history_file(tmp_path, to_json_lines(*STALE, time=[1.0, 2.0, 3.5, 4]))).ops] == [
+        1,
+        2,
+        3,
+        4,
+    ]

@@ -14,7 +14,18 @@ import pytest
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.read import read_history
-from tests.harness.history_samples import ARRAY, JSONL, LINE, PLAIN_EDN, RECORDS, STALE, EXPECTED_OPS, to_json_lines, to_rows, write_history_file
+from tests.harness.history_samples import (
+    ARRAY,
+    EXPECTED_OPS,
+    JSONL,
+    LINE,
+    PLAIN_EDN,
+    RECORDS,
+    STALE,
+    to_json_lines,
+    to_rows,
+    write_history_file,
+)
 
 TEXTS = {"jsonl": JSONL, "ours": '{"splitbrain":1,"run":"r"}\n' + JSONL, "array": ARRAY, "edn": PLAIN_EDN, "vector": RECORDS}
 
@@ -72,7 +83,12 @@ REGISTER = "".join(
     json.dumps({"index": i, "process": process, "type": type_, "f": f, "value": value}, separators=(",", ":")) + "\n"
     for i, (process, type_, f, value) in enumerate(STALE * 3)
 )
-ARRAY_READABLE_TEXTS = {"jsonl": JSONL, "register": REGISTER, "edn": PLAIN_EDN, "records": PLAIN_EDN.replace("{:index", "#jepsen.history.Op{:index")}
+ARRAY_READABLE_TEXTS = {
+    "jsonl": JSONL,
+    "register": REGISTER,
+    "edn": PLAIN_EDN,
+    "records": PLAIN_EDN.replace("{:index", "#jepsen.history.Op{:index"),
+}
 
 
 @pytest.mark.parametrize("saved", ENCODERS)

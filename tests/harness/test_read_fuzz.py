@@ -7,9 +7,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
-from splitbrain.harness.history.formats import jsonl
 from splitbrain.harness.core.op import INFO
+from splitbrain.harness.history.formats import jsonl
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms, rewrite_as_json
 from tests.harness.fuzzing import EDN_TEXT, try_read
 from tests.harness.history_samples import ARRAY, JSONL, LOOSE, PLAIN_EDN, RECORDS
 

@@ -7,17 +7,17 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
-from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.write import write_history
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.jepsen.edn import EdnError, parse_forms
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.read import read_history
+from splitbrain.harness.history.write import write_history
 from tests.harness.fuzzing import EDN_TEXT, PATH
-from tests.harness.history_samples import PLAIN_EDN, EXPECTED_OPS, to_rows, write_history_file
+from tests.harness.history_samples import EXPECTED_OPS, PLAIN_EDN, to_rows, write_history_file
 
 PRINTED = """\
 0	:invoke	:cas	[1 2]
@@ -216,5 +216,7 @@ def test_read_only_history_is_never_invalid_by_default(tmp_path, f, asked, given
 
 
 def test_partial_writes_with_whole_reads_are_not_inferred_as_register(tmp_path):
-    text = to_edn_lines((0, "invoke", "write", "[:x 1]"), (0, "ok", "write", "[:x 1]"), (1, "invoke", "read", "nil"), (1, "ok", "read", "{:x 1}"))
+    text = to_edn_lines(
+        (0, "invoke", "write", "[:x 1]"), (0, "ok", "write", "[:x 1]"), (1, "invoke", "read", "nil"), (1, "ok", "read", "{:x 1}")
+    )
     assert "must be named" in check_path(write_history_file(tmp_path, text), CheckRequest()).error

@@ -7,12 +7,12 @@ import zipfile
 
 import pytest
 
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.formats import detect_format
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.checking import check_path
-from tests.harness.history_samples import JSONL, STALE, EXPECTED_OPS, to_json_lines, to_rows, write_history_file
+from tests.harness.history_samples import EXPECTED_OPS, JSONL, STALE, to_json_lines, to_rows, write_history_file
 
 NAMES = ["index", "time", "process", "type", "f", "value"]
 
@@ -105,7 +105,9 @@ def test_op_names_are_normalized_for_checking(tmp_path):
     for odd in (text.replace('"write"', '"WRITE"').replace('"read"', '"Read"'), text.replace('"read"', '":read"')):
         assert check_path(write_history_file(tmp_path, odd), CheckRequest()).valid is False
         assert check_path(write_history_file(tmp_path, odd), CheckRequest(as_model="register")).valid is False
-        assert [op.f for op in read_history(write_history_file(tmp_path, odd)).ops] != [op[2] for op in STALE]  # reading alone keeps the spelling
+        assert [op.f for op in read_history(write_history_file(tmp_path, odd)).ops] != [
+            op[2] for op in STALE
+        ]  # reading alone keeps the spelling
 
 
 def test_ops_without_f_give_clear_error(tmp_path):

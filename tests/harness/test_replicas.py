@@ -4,11 +4,17 @@ import asyncio
 import random
 import threading
 
-from splitbrain.harness.core.protocols.capabilities import ErrorTable
-from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
 from splitbrain.harness.clusters.replicas.compare import _format_cell
 from splitbrain.harness.clusters.replicas.convergence import Convergence, ConvergenceResult, format_convergence
-from splitbrain.harness.clusters.replicas.differences import Difference, format_difference, find_differences, can_dump_replicas, snapshot_replicas
+from splitbrain.harness.clusters.replicas.differences import (
+    Difference,
+    can_dump_replicas,
+    find_differences,
+    format_difference,
+    snapshot_replicas,
+)
+from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.capabilities import ErrorTable
 from tests.harness.fake_replicas import NODES, Client, Held
 
 

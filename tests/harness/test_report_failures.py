@@ -12,7 +12,7 @@ from splitbrain.harness.check.case import CheckRequest, read_case
 from splitbrain.harness.report import panel, summary, text
 from splitbrain.harness.report.page import plots
 from splitbrain.harness.report.panel import Panel
-from tests.harness.scripted_runs import run_cli, get_verdict_line, build_lossy_set
+from tests.harness.scripted_runs import build_lossy_set, get_verdict_line, run_cli
 
 LOST = "10 of 20 acknowledged adds are on no node"
 

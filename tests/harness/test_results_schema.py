@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.check.case import CheckRequest
 from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.store.results import make_error_results, format_schema
+from splitbrain.harness.store.results import format_schema, make_error_results
 from tests.harness.lossy_runs import check_lossy_history, make_lossy_history
 
 PUBLISHED = Path(__file__).parent.parent.parent / "docs" / "results.schema.json"

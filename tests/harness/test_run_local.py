@@ -9,12 +9,23 @@ import pytest
 
 from splitbrain.harness.clusters.local.sandbox import sandbox_unavailable_reason
 from splitbrain.harness.store.events import read_events
-from tests.harness.runs import SHORT_RUN_ARGS, start_command, find_only_run, wait_until_false, read_phases, find_marked_pids, splitbrain, wait_for_phase
+from tests.harness.runs import (
+    SHORT_RUN_ARGS,
+    find_marked_pids,
+    find_only_run,
+    read_phases,
+    splitbrain,
+    start_command,
+    wait_for_phase,
+    wait_until_false,
+)
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 MODES = [
-    pytest.param("namespaces", marks=pytest.mark.skipif(bool(sandbox_unavailable_reason()), reason=f"no namespaces: {sandbox_unavailable_reason()}")),
+    pytest.param(
+        "namespaces", marks=pytest.mark.skipif(bool(sandbox_unavailable_reason()), reason=f"no namespaces: {sandbox_unavailable_reason()}")
+    ),
     "relay",
 ]
 LAX = ["-o", "mode=lww", "-o", "r=1", "-o", "w=1"]
@@ -28,7 +39,18 @@ def mode_env(mode):
 @pytest.mark.parametrize("mode", MODES)
 def test_partition_shows_the_anomaly_and_the_run_is_stored(mode, tmp_path):
     done = splitbrain(
-        "run", "quorum_store", *LAX, "--nemesis", "partition", "--interval", 2, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", env=mode_env(mode)
+        "run",
+        "quorum_store",
+        *LAX,
+        "--nemesis",
+        "partition",
+        "--interval",
+        2,
+        *SHORT_RUN_ARGS,
+        "--store",
+        tmp_path,
+        "--json",
+        env=mode_env(mode),
     )
     results = json.loads(done.stdout)
     assert (done.returncode, results["valid"]) == (1, False), done.stderr

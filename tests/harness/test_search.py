@@ -10,16 +10,16 @@ import tomli_w
 
 from splitbrain.harness.cli.commands import search_command
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments import shrink_run
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.result_rows import add_row
-from splitbrain.harness.history.read import read_history
-from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.experiments.search import loop
+from splitbrain.harness.experiments.search.availability import extract_availability_features
 from splitbrain.harness.experiments.search.behaviour import bucket_count, extract_features, make_log_template
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
-from splitbrain.harness.experiments.search.availability import extract_availability_features
 from splitbrain.harness.experiments.search.mutation import MAX_FAULTS, mutate_schedule
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan, read_plan
 from splitbrain.harness.store.toml_file import load_toml
@@ -30,7 +30,14 @@ from tests.harness.runs import find_only_run, splitbrain
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
 NODES = ["n1", "n2", "n3"]
-PARTITION = {"at": "1902ms", "fault": "partition", "target": ["n1"], "shape": "custom", "pairs": [["n1", "n2"], ["n2", "n1"]], "for": "2364ms"}
+PARTITION = {
+    "at": "1902ms",
+    "fault": "partition",
+    "target": ["n1"],
+    "shape": "custom",
+    "pairs": [["n1", "n2"], ["n2", "n1"]],
+    "for": "2364ms",
+}
 KILL = {"at": "9.1s", "fault": "kill", "target": ["n2"], "for": "1.5s"}
 
 
@@ -51,7 +58,10 @@ def test_lines_that_differ_in_numbers_and_names_share_a_template(one, other):
 def test_template_keeps_the_words_of_a_line():
     assert make_log_template("n1 became leader") == "# became leader" != make_log_template("n1 became follower")
     assert make_log_template('{"level":"info","msg":"elected leader"}') != make_log_template('{"level":"info","msg":"lost leader"}')
-    assert make_log_template('level=info msg="elected leader"') != make_log_template('level=info msg="lost leader"') and make_log_template("{no json") == "{no json"
+    assert (
+        make_log_template('level=info msg="elected leader"') != make_log_template('level=info msg="lost leader"')
+        and make_log_template("{no json") == "{no json"
+    )
     assert [bucket_count(count) for count in (0, 1, 3, 4, 17)] == ["0", "1+", "1+", "4+", "16+"]
 
 
@@ -172,7 +182,11 @@ def test_a_run_that_outlived_its_search_is_kept_once(tmp_path, monkeypatch):
 
 def test_two_searches_do_not_share_a_folder(tmp_path):
     (tmp_path / "plan.toml").touch()
-    with search_command._lock_folder(tmp_path), pytest.raises(UsageError, match="another search works in"), search_command._lock_folder(tmp_path):
+    with (
+        search_command._lock_folder(tmp_path),
+        pytest.raises(UsageError, match="another search works in"),
+        search_command._lock_folder(tmp_path),
+    ):
         pass
 
 

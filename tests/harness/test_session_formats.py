@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from splitbrain.harness.check.infer import infer_model
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.arrays.session_columns import get_session_columns, read_awdit, read_cobra, read_plume
 from splitbrain.harness.history.formats import awdit, plume
 from splitbrain.harness.history.formats import cobra as cobra_format
 from splitbrain.harness.history.read import read_history
-from splitbrain.harness.history.arrays.session_columns import read_awdit, read_cobra, read_plume, get_session_columns
-from splitbrain.harness.check.infer import infer_model
 
 CORPORA = Path(__file__).resolve().parents[3] / "shared" / "corpora"
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF
@@ -161,7 +161,9 @@ def test_cobra(tmp_path):
 
 
 def test_cobra_a_read_that_names_a_transaction_without_that_write(tmp_path):
-    history = read_cobra_logs(tmp_path, T0=encode_cobra_records(("S", 1), ("W", 100, 5, 7), ("C", 1), ("S", 2), ("R", 9, 100, 5, 7), ("C", 2)))
+    history = read_cobra_logs(
+        tmp_path, T0=encode_cobra_records(("S", 1), ("W", 100, 5, 7), ("C", 1), ("S", 2), ("R", 9, 100, 5, 7), ("C", 2))
+    )
     assert list_txns(history)[1] == (0, "ok", [["r", 5, [9, 100]]])  # a value that nobody wrote
 
 
@@ -230,7 +232,10 @@ def test_truncated_dbcop_error_names_position(tmp_path):
     for cut in range(1, len(DBCOP_FILE)):
         seen = get_error_message(tmp_path, DBCOP_FILE[:cut], "dbcop")
         assert (place := re.match(r", byte (\d+): .*expected", seen)) is not None and int(place[1]) <= cut, seen
-    assert get_error_message(tmp_path, DBCOP_FILE + b"\0", "dbcop") == f", byte {len(DBCOP_FILE)}: the history ends here, 1 bytes before the file does"
+    assert (
+        get_error_message(tmp_path, DBCOP_FILE + b"\0", "dbcop")
+        == f", byte {len(DBCOP_FILE)}: the history ends here, 1 bytes before the file does"
+    )
     assert "0 or 1 was expected (whether a transaction succeeded), not 7" in get_error_message(tmp_path, DBCOP_FILE[:-1] + b"\7", "dbcop")
 
 

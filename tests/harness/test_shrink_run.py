@@ -5,9 +5,19 @@ import random
 
 import pytest
 
+from splitbrain.harness.experiments.reductions import (
+    ShrinkCase,
+    describe_fault_line,
+    parse_schedule_time,
+    reduce_load,
+    remove_faults,
+    remove_nodes,
+    shorten_faults,
+    simplify_line,
+    trim_idle_time,
+)
 from splitbrain.harness.experiments.repeats import MAX_RUNS, Rate, decide_reproduces
-from splitbrain.harness.experiments.shrink_run import RunShrinker, Attempt
-from splitbrain.harness.experiments.reductions import ShrinkCase, trim_idle_time, remove_nodes, reduce_load, parse_schedule_time, shorten_faults, simplify_line, describe_fault_line, remove_faults
+from splitbrain.harness.experiments.shrink_run import Attempt, RunShrinker
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.toml_file import load_toml
 from tests.harness.runs import find_only_run, splitbrain

@@ -8,14 +8,19 @@ from testkit.harness.docker_clusters import docker_unavailable_reason
 from tests.harness.runs import SHORT_RUN_ARGS, splitbrain
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.smoke]
-DOCKER = pytest.param("docker", marks=[pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")])
+DOCKER = pytest.param(
+    "docker",
+    marks=[pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reason()), reason=docker_unavailable_reason() or "Docker")],
+)
 
 
 @pytest.mark.parametrize("cluster", ["local", DOCKER])
 @pytest.mark.parametrize(("options", "valid"), [(["-o", "mode=lww", "-o", "r=1", "-o", "w=1"], False), ([], True)], ids=["risky", "safe"])
 def test_a_partition_gives_the_right_verdict(cluster, options, valid, tmp_path):
     faults = ["--nemesis", "partition", "--interval", 2]
-    done = splitbrain("run", "quorum_store", *options, "--cluster", cluster, *faults, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", timeout=400)
+    done = splitbrain(
+        "run", "quorum_store", *options, "--cluster", cluster, *faults, *SHORT_RUN_ARGS, "--store", tmp_path, "--json", timeout=400
+    )
     results = json.loads(done.stdout)
     assert results["valid"] is valid, results["reason"]
     assert results["coverage"]["faults"]["partition"]["exercised"] >= 1

@@ -50,7 +50,12 @@ def test_every_spec_is_a_module_whose_constants_are_all_given(spec):
 
 
 def test_tla_sets_and_tuples_are_split_into_elements():
-    assert specs.split_elements('<<"Join", <<1, {a, b}>>, [x |-> 1, y |-> 2], n1>>') == ['"Join"', "<<1, {a, b}>>", "[x |-> 1, y |-> 2]", "n1"]
+    assert specs.split_elements('<<"Join", <<1, {a, b}>>, [x |-> 1, y |-> 2], n1>>') == [
+        '"Join"',
+        "<<1, {a, b}>>",
+        "[x |-> 1, y |-> 2]",
+        "n1",
+    ]
     assert specs.split_elements("{}") == specs.split_elements("<< >>") == []
 
 
@@ -89,6 +94,6 @@ def test_unknown_spec_and_missing_tools_are_reported(monkeypatch):
 
 
 def test_the_specs_are_found_from_any_folder(tmp_path):
-    code = "from splitbrain.harness.experiments.specs import folder; print((folder() / 'specs.toml').is_file())"
+    code = "from splitbrain.harness.experiments.specs import get_specs_folder; print((get_specs_folder() / 'specs.toml').is_file())"
     found = subprocess.run([sys.executable, "-P", "-c", code], cwd=tmp_path, capture_output=True, text=True, check=True)
     assert found.stdout == "True\n"

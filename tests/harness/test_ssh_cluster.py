@@ -11,18 +11,18 @@ import pytest_asyncio
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.clusters.ssh.cluster import SshCluster
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.fault_backend import ClockChange
-from splitbrain.harness.store.events import read_events
 from splitbrain.harness.core.protocols.target import Node, Service
+from splitbrain.harness.store.events import read_events
 from testkit.harness.docker_target import Echo, query_node
 from testkit.harness.ssh_hosts import Hosts
 from testkit.nemeses.link_talk import EchoServer
 from testkit.nemeses.link_talk import measure_link as measure
 from testkit.nemeses.tour import LASTING_FAULTS, RESTART_FAULTS, Tour
-from tests.harness.runs import start_command, find_only_run, wait_until_false, splitbrain, wait_for_phase
-from tests.harness.ssh_clusters import ALL, KILL_ALL, run_doctor, check_docker
+from tests.harness.runs import find_only_run, splitbrain, start_command, wait_for_phase, wait_until_false
+from tests.harness.ssh_clusters import ALL, KILL_ALL, check_docker, run_doctor
 
 SECOND = 1_000_000_000
 
@@ -197,7 +197,15 @@ async def cluster(hosts, tmp_path_factory):
     tmp, events = tmp_path_factory.mktemp("ssh"), []
     nodes = [Node(name, i) for i, name in enumerate(ALL.split(","))]
     spec = ClusterSpec(
-        ShellInjectionTarget({}), {}, nodes, f"t{os.getpid()}", tmp / "logs", tmp / "work", lambda *e: events.append(e), print, ssh=Ssh((ALL,))
+        ShellInjectionTarget({}),
+        {},
+        nodes,
+        f"t{os.getpid()}",
+        tmp / "logs",
+        tmp / "work",
+        lambda *e: events.append(e),
+        print,
+        ssh=Ssh((ALL,)),
     )
     made = SshCluster(spec)
     made.events, made.logs = events, tmp / "logs"

@@ -7,15 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
-from splitbrain.harness.clusters.ssh.cluster import SshCluster
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
+from splitbrain.harness.clusters.ssh.cluster import SshCluster
+from splitbrain.harness.core.protocols.cluster import ClusterSpec, Ssh
 from splitbrain.harness.core.protocols.target import Node
 from testkit.harness.docker_target import Echo
 from testkit.harness.ssh_hosts import Hosts, run_until_output
 from testkit.nemeses.disk_lab import skip_reason as why_no_disk
-from tests.harness.runs import start_command, wait_until_false, splitbrain, wait_for_phase
-from tests.harness.ssh_clusters import ALL, KILL_ALL, run_doctor, check_docker
+from tests.harness.runs import splitbrain, start_command, wait_for_phase, wait_until_false
+from tests.harness.ssh_clusters import ALL, KILL_ALL, check_docker, run_doctor
 
 pytestmark = [
     pytest.mark.cluster,

@@ -153,7 +153,9 @@ def keeper():
 def test_output_and_exits_are_reported_and_kill_takes_all_descendants(keeper):
     assert keeper.start("echo hello; (setsid sh -c 'sleep 300' &) ; exec sleep 301")["ok"] == {"started": True}
     assert keeper.wait_for(lambda line: "log" in line)["log"] == ["hello"]
-    wait_until_false(lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5)  # two short-lived shells run at first
+    wait_until_false(
+        lambda: len(keeper.running()["pids"]) != 3 or len(keeper.running()["pids"]) != 3, 5
+    )  # two short-lived shells run at first
     pids = keeper.running()["pids"]
     assert len(pids) == 3 and keeper.start("true")["ok"] == {"started": False}  # it runs: left alone
     assert "ok" in keeper.ask("kill")

@@ -11,12 +11,12 @@ import time
 import paramiko
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh import config as ssh_config
 from splitbrain.harness.clusters.ssh import known_hosts as ssh_known
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.clusters.ssh.hosts import parse_host
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Ssh
 from tests.harness.sshd import PASSPHRASE, SshSandbox, check_openssh
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(bool(check_openssh()), reason=check_openssh() or "sshd")]

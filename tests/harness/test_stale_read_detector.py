@@ -7,8 +7,8 @@ import pytest
 from splitbrain.checkers.linearizable import LinearizableRegister
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
 from splitbrain.harness.run.stale_read_detector import MAX_KEYS, MAX_VALUES, StaleReadDetector
 
 

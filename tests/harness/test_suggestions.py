@@ -4,15 +4,15 @@ import shlex
 
 import pytest
 
-from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.cli.app import main
 from splitbrain.harness.check.findings import read_findings
 from splitbrain.harness.check.known_findings import RunArguments, match_known_finding
+from splitbrain.harness.cli.app import main
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.report.text import list_next_steps
-from splitbrain.harness.store.resolve import make_target, get_promised_model, load_workload_class
 from splitbrain.harness.store.plan import write_plan
+from splitbrain.harness.store.resolve import get_promised_model, load_workload_class, make_target
 from splitbrain.harness.store.results import Results
 
 FINDINGS = {finding.name: finding for finding in read_findings(find("findings", "shipped"))}

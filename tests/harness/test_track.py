@@ -5,17 +5,17 @@ import json
 import msgspec
 import pytest
 
+from splitbrain.harness.check.findings import SIDES, read_findings
+from splitbrain.harness.check.key_facts import locate_anomaly
 from splitbrain.harness.cli.commands import track_command
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.experiments.batch import ChildResult
 from splitbrain.harness.experiments.result_rows import add_row
-from splitbrain.harness.check.key_facts import locate_anomaly
-from splitbrain.harness.experiments.track import describe_missed_fact, read_track_results, build_track_result
-from splitbrain.harness.experiments.track_table import format_track_table, format_track_row
-from splitbrain.harness.check.findings import SIDES, read_findings
-from splitbrain.harness.core.registry import find
+from splitbrain.harness.experiments.track import build_track_result, describe_missed_fact, read_track_results
+from splitbrain.harness.experiments.track_table import format_track_row, format_track_table
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.targets import FINDINGS
 from tests.harness.runs import splitbrain
 
@@ -113,7 +113,9 @@ def test_a_shipped_finding_names_anomalies_that_its_checker_reports(finding):
 
 def test_controls_may_be_run_more_often(rows, monkeypatch):
     def run(finding, side, seed, cluster, store):
-        return build_track_result(finding, side, seed, "local", make_result(True) if side == "safe" else make_result(False, nonlinearizable=1), 1.0)
+        return build_track_result(
+            finding, side, seed, "local", make_result(True) if side == "safe" else make_result(False, nonlinearizable=1), 1.0
+        )
 
     monkeypatch.setattr(track_command, "run_side", run)
     assert track_command.track_command([], rows, track_command.TrackOptions(1, "", 1, "", rows / "track.jsonl", controls=3)) == 0
@@ -136,7 +138,11 @@ def make_result_with_loss(lost, of=100):
 def test_an_anomaly_of_another_size_is_not_the_finding(rows, monkeypatch, capsys):
     (rows / "quorum_store.toml").write_text(ROWS + "facts = { lost = [0.4, 0.9] }")
     (finding,) = read_findings(rows)
-    assert [build_track_result(finding, "risky", 1, "local", make_result_with_loss(lost), 1.0).right for lost in (3, 50, 95)] == [False, True, False]
+    assert [build_track_result(finding, "risky", 1, "local", make_result_with_loss(lost), 1.0).right for lost in (3, 50, 95)] == [
+        False,
+        True,
+        False,
+    ]
 
     def run(finding, side, seed, cluster, store):
         return build_track_result(finding, side, seed, "local", make_result(True) if side == "safe" else make_result_with_loss(3), 1.0)
@@ -196,14 +202,19 @@ def test_control_whose_fault_was_not_exercised_is_named(rows):
     (finding,) = read_findings(rows)
     idle = make_result(True)
     idle.results["coverage"] = {"faults": {"power": {"possible": False, "exercised": 0, "drawn": False}}}
-    runs = [build_track_result(finding, "safe", 1, "local", make_result(True), 1.0), build_track_result(finding, "safe", 2, "local", idle, 1.0)]
+    runs = [
+        build_track_result(finding, "safe", 1, "local", make_result(True), 1.0),
+        build_track_result(finding, "safe", 2, "local", idle, 1.0),
+    ]
     assert format_track_row(finding, runs)["control"] == "2 runs, 0 alarms, 1 without coverage"
     assert "coverage passed in 1." in list(format_track_table([finding], runs))[-1]
 
 
 def test_a_run_without_a_verdict_shows_in_the_exit_code(rows, monkeypatch):
     def run(finding, side, seed, cluster, store):
-        done = ChildResult(2, {}, "it hung") if seed == 2 else make_result(True) if side == "safe" else make_result(False, nonlinearizable=1)
+        done = (
+            ChildResult(2, {}, "it hung") if seed == 2 else make_result(True) if side == "safe" else make_result(False, nonlinearizable=1)
+        )
         return build_track_result(finding, side, seed, "local", done, 1.0)
 
     monkeypatch.setattr(track_command, "run_side", run)

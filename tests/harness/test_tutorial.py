@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from testkit.harness.doc_steps import build_script, iter_steps, find_failed_steps
-from tests.harness.wheel import TOP, make_offline_env, build_wheel
+from testkit.harness.doc_steps import build_script, find_failed_steps, iter_steps
+from tests.harness.wheel import TOP, build_wheel, make_offline_env
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -19,7 +19,9 @@ def test_the_tutorial_works_as_it_says(tmp_path):
     folder = tmp_path / "guests"
     folder.mkdir()
     shutil.copy(build_wheel(), folder)
-    done = subprocess.run(["sh"], input=build_script(wanted), cwd=folder, env=make_offline_env(tmp_path), capture_output=True, text=True, timeout=500)
+    done = subprocess.run(
+        ["sh"], input=build_script(wanted), cwd=folder, env=make_offline_env(tmp_path), capture_output=True, text=True, timeout=500
+    )
     assert not find_failed_steps(wanted, done.stdout), done.stderr
 
 

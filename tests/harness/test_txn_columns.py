@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.checkers.transactions.txns import UNSEEN, JsonValue, read_register_txns, read_list_txns
+from splitbrain.checkers.transactions.txns import UNSEEN, JsonValue, read_list_txns, read_register_txns
 from splitbrain.harness.core.errors import HistoryError
 from splitbrain.harness.history.arrays import pieces as pieces_module
+from splitbrain.harness.history.arrays.txn_columns import NEVER, read_txn_columns
 from splitbrain.harness.history.formats import jepsen_edn, jsonl
 from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.txn_columns import NEVER, read_txn_columns
 from tests.harness.decoded_columns import decode_transactions
 
 HEADER = b'{"splitbrain":1}\n'
@@ -151,7 +151,9 @@ def test_mutated_file_gives_no_columns_or_matches_general_reader(edn):
     same = 0
     for seed in range(2500):
         rng = random.Random(seed)
-        data = bytearray(HEADER if not edn and seed % 3 == 0 else b"") + generate_text(rng, edn=edn, ours=not edn and seed % 3 == 0, count=14)
+        data = bytearray(HEADER if not edn and seed % 3 == 0 else b"") + generate_text(
+            rng, edn=edn, ours=not edn and seed % 3 == 0, count=14
+        )
         for _ in range(rng.randint(1, 2)):
             at = rng.randrange(len(data))
             choice = rng.randrange(4)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.clusters.local.cluster import LocalCluster
 from splitbrain.harness.clusters.node_versions import version_mechanisms
 from splitbrain.harness.clusters.ssh.bundles import Bundles
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target, Wheel
 
 

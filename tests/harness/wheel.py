@@ -19,7 +19,18 @@ def _get_wheel_folder():
 @cache
 def build_wheel():
     """Build the wheel once, and return its path."""
-    command = [sys.executable, "-m", "pip", "wheel", "-q", "--disable-pip-version-check", "--no-deps", "-w", _get_wheel_folder().name, str(TOP)]
+    command = [
+        sys.executable,
+        "-m",
+        "pip",
+        "wheel",
+        "-q",
+        "--disable-pip-version-check",
+        "--no-deps",
+        "-w",
+        _get_wheel_folder().name,
+        str(TOP),
+    ]
     subprocess.run(command, check=True, timeout=300)
     return next(Path(_get_wheel_folder().name).glob("*.whl"))
 

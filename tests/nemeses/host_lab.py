@@ -13,9 +13,9 @@ WITHOUT_PROGRAMS += "; runpy.run_path(sys.argv[0], run_name='__main__')"
 FAKE_NETEM_AGENT = """
 import re, sys
 sys.path.insert(0, sys.argv.pop(1))
-from splitbrain.nemeses.agent.quality import netem, netem_trial
+from splitbrain.nemeses.agent.quality import netem, netem_preflight
 from splitbrain.nemeses.agent.serve import main
-tc, show = netem._tc, netem._show
+tc, show = netem._run_tc, netem._list_qdiscs
 def other(line):
     head, found, words = line.partition(" netem ")
     rate = re.search("rate ([^ ]+)", words)
@@ -27,9 +27,9 @@ def as_kernels_do(lines):
             tc([other(line) for line in lines[:number]])
             raise OSError(f"tc: Error: netem: cannot mix duplicating netems with other netems in tree. Command failed -:{number + 1}")
     tc([other(line) for line in lines])
-netem._tc = as_kernels_do
-netem._show = lambda port: [{**each, "kind": "netem" if each["kind"] in ("tbf", "pfifo") else each["kind"]} for each in show(port)]
-netem_trial.TRIED = ()
+netem._run_tc = as_kernels_do
+netem._list_qdiscs = lambda port: [{**each, "kind": "netem" if each["kind"] in ("tbf", "pfifo") else each["kind"]} for each in show(port)]
+netem_preflight.TRIAL_QUALITIES = ()
 sys.exit(main(sys.argv[1:]))
 """
 

@@ -13,9 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from splitbrain.harness.clusters.backends import agent_link, heartbeat
 from splitbrain.harness.clusters.ssh.files import agent_archive
-from splitbrain.harness.clusters.backends import heartbeat
-from splitbrain.harness.clusters.backends import agent_link
 from splitbrain.nemeses.agent import effects
 from splitbrain.nemeses.agent.undo.ledger import Ledger
 from testkit.nemeses.lab import AGENT, Lab, bare_agent, needs_lab, until
@@ -82,7 +81,7 @@ from splitbrain.nemeses.agent.undo.watchdog import fork_agent, watch
 is_agent, pipe, other = fork_agent()
 if not is_agent:
     sys.exit(watch(pipe, other))
-Ledger(pipe).note("run", "r1", 0.2)
+Ledger(pipe).record("run", "r1", 0.2)
 os.fork() or os.write(1, str(os.getpid()).encode())
 os.close(1), os.close(2), time.sleep(60)
 """
@@ -147,7 +146,12 @@ def test_hung_agent_is_killed_and_its_faults_undone(lab):
         assert until(lambda: is_healthy(lab), 6) < 4  # the watchdog waits for as long as a lease
 
 
-SLOW_COMMAND = {"do": "heard", "nonce": "00", "sent": [["192.0.2.1", "192.0.2.2", 0]], "wait_s": 0.6}  # waits for a probe that never arrives
+SLOW_COMMAND = {
+    "do": "heard",
+    "nonce": "00",
+    "sent": [["192.0.2.1", "192.0.2.2", 0]],
+    "wait_s": 0.6,
+}  # waits for a probe that never arrives
 
 
 @needs_lab

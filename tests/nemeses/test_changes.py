@@ -5,9 +5,9 @@ import copy
 from random import Random
 from types import SimpleNamespace
 
+from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.errors import Definite, Indefinite, Unsupported
 from splitbrain.harness.core.protocols.fault import Running, View
-from splitbrain.harness.clusters.backends.undo import PendingUndo
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses import membership
 from splitbrain.nemeses.membership import Membership

@@ -15,7 +15,10 @@ LOST_ANSWERS_OPTIONS = ["--schedule", "lost-answers", "--concurrency", 12, "--he
 
 def test_lost_answers_expose_blind_retries_on_a_single_node(tmp_path):
     """No link between nodes, and no node, has to break for that."""
-    runs = {how: start_command("run", *EVENTS, "-o", f"retries={how}", *LOST_ANSWERS_OPTIONS, "--store", tmp_path / how) for how in ("blind", "keyed")}
+    runs = {
+        how: start_command("run", *EVENTS, "-o", f"retries={how}", *LOST_ANSWERS_OPTIONS, "--store", tmp_path / how)
+        for how in ("blind", "keyed")
+    }
     outputs = {how: run.communicate(timeout=60) for how, run in runs.items()}
     assert {how: run.returncode for how, run in runs.items()} == {"blind": 1, "keyed": 0}, outputs
     found = {how: json.loads(out) for how, (out, _) in outputs.items()}

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.nemeses.agent.clock import ptrace, preflight, vdso
+from splitbrain.nemeses.agent.clock import preflight, ptrace, vdso
 from splitbrain.nemeses.agent.clock.observe import read_clocks
 from splitbrain.nemeses.agent.clock.vdso import Params
 from splitbrain.nemeses.agent.processes.trial_child import sleeping_child

@@ -8,11 +8,11 @@ from typing import ClassVar
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.cluster import Completed
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node, Target
 from splitbrain.nemeses.command import Command
 from splitbrain.nemeses.schedule.parameters import parse_parameters

@@ -4,11 +4,11 @@ from itertools import pairwise
 
 import pytest
 
-from splitbrain.harness.cli.diagnostics.look import SystemReport, NodeRow, _apply_survey
+from splitbrain.harness.cli.diagnostics.look import NodeRow, SystemReport, _apply_survey
+from splitbrain.harness.core.protocols.containers import Survey
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.containers import Survey
 
 SEEDS = range(1, 21)
 

@@ -7,8 +7,8 @@ from random import Random
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
 from splitbrain.harness.core.errors import Unsupported
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec
 from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.bit_flip import BitFlip
 from splitbrain.nemeses.disk_eio import DiskEio

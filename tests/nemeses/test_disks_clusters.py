@@ -10,7 +10,7 @@ import pytest
 
 from splitbrain.nemeses.agent.disks import loops, volumes
 from testkit.nemeses.disk_lab import skip_reason
-from tests.harness.runs import start_command, find_only_run, wait_until_false, splitbrain, wait_for_phase
+from tests.harness.runs import find_only_run, splitbrain, start_command, wait_for_phase, wait_until_false
 from tests.nemeses.docker_marks import DOCKER, TOP, no_docker
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
@@ -45,12 +45,12 @@ def test_every_disk_fault_takes_effect_and_is_healed(cluster, tmp_path):
 
 SANDBOX_SCRIPT = """
 import sys
-from splitbrain.harness.clusters.local.sandbox import run_in_bubble
+from splitbrain.harness.clusters.local.sandbox import run_in_sandbox
 def main():
     print("made", flush=True)
     sys.stdin.readline()
     return 0
-sys.exit(run_in_bubble(main))
+sys.exit(run_in_sandbox(main))
 """
 
 
@@ -61,7 +61,9 @@ def test_local_sandbox_does_not_hold_another_runs_disk(tmp_path):
     plan = {"run": run, "nodes": {"n1": {"image": str(tmp_path / loops.image_name(run, "n1")), "mount": str(mount)}}, "autoclear": False}
     (device,) = volumes.create_volumes(plan)["devices"].values()
     try:
-        sandbox = subprocess.Popen([sys.executable, "-c", SANDBOX_SCRIPT], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        sandbox = subprocess.Popen(
+            [sys.executable, "-c", SANDBOX_SCRIPT], cwd=TOP, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
         assert sandbox.stdout.readline() == "made\n"
         assert volumes.is_in_use(device) and (mount / "data").is_dir()  # outside nothing was unmounted
         volumes.unmount(str(mount))

@@ -22,23 +22,23 @@ def plan(run, alone):
     return {"run": run, "nodes": {"n1": {"image": image, "mount": f"{sys.argv[1]}/{run}/disk"}}, "autoclear": True, "alone": alone}
 
 other, ours = f"other{os.getpid()}", f"ours{os.getpid()}"
-theirs = volumes.make(plan(other, False))["devices"]["n1"]
+theirs = volumes.create_volumes(plan(other, False))["devices"]["n1"]
 (ready, tell), (wait, go) = os.pipe(), os.pipe()
 if os.fork() == 0:
     os.close(go)
-    mount_namespace.own_mounts()
-    said = {"copied": volumes.mounts_of(theirs)}
-    mine = volumes.make(plan(ours, True))["devices"]["n1"]
-    said.update(device=mine, inside=volumes.mounts_of(mine), still=volumes.mounts_of(theirs))
+    mount_namespace.unshare_mounts()
+    said = {"copied": volumes.mount_points(theirs)}
+    mine = volumes.create_volumes(plan(ours, True))["devices"]["n1"]
+    said.update(device=mine, inside=volumes.mount_points(mine), still=volumes.mount_points(theirs))
     os.write(tell, json.dumps(said).encode())
     os.read(wait, 1)
     os._exit(0)
 said = json.loads(os.read(ready, 9999))
 mine = said["device"]
-said.update(outside=volumes.mounts_of(mine), in_use=volumes.in_use(mine), theirs=volumes.mounts_of(theirs))
+said.update(outside=volumes.mount_points(mine), in_use=volumes.is_in_use(mine), theirs=volumes.mount_points(theirs))
 os.close(go)
 os.wait()
-print(json.dumps({**said, "left": loops.backing(mine), "dropped": volumes.drop(other)}))
+print(json.dumps({**said, "left": loops.backing_file_name(mine), "dropped": volumes.remove_volumes(other)}))
 """
 
 

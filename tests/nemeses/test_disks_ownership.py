@@ -215,7 +215,9 @@ def test_memory_and_pseudo_file_systems_are_refused_with_a_reason(lab):
     assert files(lab.place(pid), "/mem/*", down=False)[0] == ["/mem/a"]
     assert "in memory" in refusal_message(lab.place(pid, "/mem"))
     ours = {"root": "/proc/self/root", "pids": [], "whose": {"folders": [], "others": {}}}
-    assert "belongs to the kernel" in refusal_message(ours, "/proc/sys/kernel/*") and "belongs to the kernel" in refusal_message(ours, "/sys/kernel/*")
+    assert "belongs to the kernel" in refusal_message(ours, "/proc/sys/kernel/*") and "belongs to the kernel" in refusal_message(
+        ours, "/sys/kernel/*"
+    )
 
 
 def test_only_hard_links_outside_the_folder_protect_a_file(lab):

@@ -7,11 +7,11 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.generators import any_of, on_threads, phases, sleep
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.intervals import fault_intervals
 from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.generators import any_of, on_threads, phases, sleep
+from splitbrain.harness.core.protocols.fault import View
+from splitbrain.harness.history.history import History
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
 from splitbrain.nemeses.schedule.driver import ScheduleDriver

@@ -12,10 +12,10 @@ from random import Random
 import pytest
 import pytest_asyncio
 
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core import registry
 from splitbrain.harness.core.errors import Unsupported
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.nemeses.schedule.parameters import parse_parameters
 from testkit.nemeses import disk_lab
 from testkit.nemeses.lab import NET, Lab, needs_lab
@@ -67,7 +67,9 @@ async def inject_into_n1(fault, plane):
     """Inject the fault into n1 and return (result, reason, evidence). As in a run, a refusal by the backend counts as skipped."""
     view = View(NODES, {}, no_primaries, Random(1), 1.0)
     try:
-        outcome = await fault.inject(plane, "1", ["n1"], parse_parameters(fault, PARAM_OVERRIDES.get(fault.name, {}), "a test", failover_s=1.0), view)
+        outcome = await fault.inject(
+            plane, "1", ["n1"], parse_parameters(fault, PARAM_OVERRIDES.get(fault.name, {}), "a test", failover_s=1.0), view
+        )
     except Unsupported as refusal:
         return "skipped", str(refusal), {}
     return outcome.result, outcome.why, outcome.evidence

@@ -9,10 +9,10 @@ import docker
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.images import recipe_tag
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.nemeses.agent.limits import cgroups
-from testkit.harness.docker_clusters import images, make_cluster, until, docker_unavailable_reason  # noqa: F401  (images: a fixture)
+from testkit.harness.docker_clusters import docker_unavailable_reason, images, make_cluster, until  # noqa: F401  (images: a fixture)
 from testkit.harness.docker_target import Echo, query_node
 
 MB = 1 << 20

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.cluster import NodeLocation
 from testkit.nemeses.lab import Lab, needs_lab
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, needs_lab]

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.core.protocols.cluster import NodeLocation
 from splitbrain.nemeses.agent.links import dns
 from splitbrain.nemeses.agent.network import nft
 from testkit.nemeses.lab import NET, Harness, Lab, bare_agent, needs_lab, until
@@ -45,7 +45,19 @@ def lab(tmp_path_factory):
     )
     assert server.stdout.readline() == "ready\n"
     inner = 'mount --bind "$1" /etc/resolv.conf && exec "$2" -I -u -c "$3"'
-    command = ["nsenter", "--net=" + made.netns("n1"), "unshare", "--mount", "sh", "-c", inner, "sh", str(resolv), sys.executable, QUERY_SCRIPT]
+    command = [
+        "nsenter",
+        "--net=" + made.netns("n1"),
+        "unshare",
+        "--mount",
+        "sh",
+        "-c",
+        inner,
+        "sh",
+        str(resolv),
+        sys.executable,
+        QUERY_SCRIPT,
+    ]
     made.asker = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
     assert made.asker.stdout.readline() == "ready\n"
     yield made

@@ -12,9 +12,9 @@ import pytest
 import pytest_asyncio
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.clusters.docker.cluster import DockerCluster
-from testkit.harness.docker_clusters import leftovers_of, make_cluster, until, docker_unavailable_reason
+from splitbrain.harness.core.protocols.cluster import Attach
+from testkit.harness.docker_clusters import docker_unavailable_reason, leftovers_of, make_cluster, until
 from testkit.harness.docker_target import PORT, Echo
 from testkit.nemeses.link_scripts import RESOLVE, TALK
 from testkit.nemeses.link_talk import EchoServer, measure_link
@@ -24,7 +24,10 @@ pytestmark = [
     pytest.mark.timing,
     pytest.mark.docker,
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(bool(docker_unavailable_reason()) or os.geteuid() != 0, reason=docker_unavailable_reason() or "needs root: it enters the containers' namespaces"),
+    pytest.mark.skipif(
+        bool(docker_unavailable_reason()) or os.geteuid() != 0,
+        reason=docker_unavailable_reason() or "needs root: it enters the containers' namespaces",
+    ),
 ]
 
 

@@ -17,7 +17,7 @@ from splitbrain.nemeses.agent.quality.host_bursts import BASELINE_FLAG, Received
 from splitbrain.nemeses.agent.quality.quality import Quality
 from testkit.nemeses.lab import NET, bare_agent, needs_lab, until
 from testkit.nemeses.link_talk import EchoServer, measure_link
-from tests.nemeses.host_lab import HostsWithoutTools, Hosts, HostsWithFakeNetem
+from tests.nemeses.host_lab import Hosts, HostsWithFakeNetem, HostsWithoutTools
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -20,24 +20,24 @@ sys.path.insert(0, sys.argv[1])
 from splitbrain.nemeses.agent.quality import netem
 from splitbrain.nemeses.agent.quality.quality import Quality
 pairs = [("127.0.0.1", "127.0.0.9"), ("fd77::1", "fd77::2")]
-root = netem.root_of("run")
+root = netem.root_handle("run")
 lines = [f"qdisc add dev lo root handle {root} htb"]
 for number, pair in enumerate(pairs, 1):
-    for line in netem.commands("lo", root, number, pair, Quality(delay_ms=1)):
+    for line in netem.pair_commands("lo", root, number, pair, Quality(delay_ms=1)):
         lines.append(line.partition(" netem ")[0] + " pfifo limit 100" if " netem " in line else line)
-netem._tc(lines)
+netem._run_tc(lines)
 ears = [socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) for _ in "12"]  # or answers of ICMP would be counted
 for ear, address in zip(ears, pairs[1]): ear.bind((address, 9))
 for source, destination, count in ((*pairs[0], 5), ("127.0.0.1", "127.0.0.1", 3), (*pairs[1], 4), ("fd77::2", "fd77::1", 2)):
     made = socket.socket(socket.AF_INET6 if ":" in source else socket.AF_INET, socket.SOCK_DGRAM)
     made.bind((source, 0))
     for _ in range(count): made.sendto(b"x", (destination, 9))
-counts = {each["parent"]: each["packets"] for each in netem._show("lo") if each["kind"] == "pfifo"}
-there = [netem.is_on("lo", "run"), netem.is_on("lo", "another")]
-netem.remove("lo", netem.root_of("another"))
-there.append(netem.is_on("lo", "run"))
-netem.remove("lo", root)
-print(json.dumps({"counts": counts, "there": [*there, netem.is_on("lo", "run")], "root": root}))
+counts = {each["parent"]: each["packets"] for each in netem._list_qdiscs("lo") if each["kind"] == "pfifo"}
+there = [netem.is_installed("lo", "run"), netem.is_installed("lo", "another")]
+netem.remove_qdisc("lo", netem.root_handle("another"))
+there.append(netem.is_installed("lo", "run"))
+netem.remove_qdisc("lo", root)
+print(json.dumps({"counts": counts, "there": [*there, netem.is_installed("lo", "run")], "root": root}))
 """
 ADDRESSES = 'ip link set lo up && for a in 1 2; do ip -6 addr add fd77::$a/128 dev lo nodad; done && exec "$0" -I -c "$1" "$2"'
 

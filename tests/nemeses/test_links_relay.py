@@ -5,9 +5,9 @@ import time
 
 import pytest
 
-from splitbrain.harness.clusters.local.links import RelayLinks
-from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms
+from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
+from splitbrain.harness.clusters.local.links import RelayLinks
 from tests.harness.relay_nodes import NET, PORT, RUN, Nodes
 
 pytestmark = pytest.mark.cluster

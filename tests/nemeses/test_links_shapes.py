@@ -23,7 +23,7 @@ ONE, TWO = NET + "1", NET + "2"
 PATCHED_AGENT = """
 import sys
 sys.path.insert(0, sys.argv.pop(1))
-from splitbrain.nemeses.agent.quality import netem_trial
+from splitbrain.nemeses.agent.quality import netem_preflight
 from splitbrain.nemeses.agent.network import nft
 from splitbrain.nemeses.agent.serve import main
 {}

@@ -34,7 +34,9 @@ async def test_a_minority_of_nodes_with_sidecars_is_no_majority(seed):
 @pytest.mark.parametrize("seed", range(5))
 async def test_nodes_without_own_links_are_chosen_last(seed):
     assert await resolve_selector("halves", view(seed, linkless=frozenset(NODES[2:]))) in (["n1"], ["n2"])
-    assert len(await resolve_selector("halves", view(seed, linkless=frozenset(NODES[1:])))) == 3  # one eligible node has no half, so all nodes count
+    assert (
+        len(await resolve_selector("halves", view(seed, linkless=frozenset(NODES[1:])))) == 3
+    )  # one eligible node has no half, so all nodes count
 
 
 @pytest.mark.parametrize("seed", range(5))

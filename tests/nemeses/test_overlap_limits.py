@@ -126,7 +126,9 @@ for line in sys.stdin:
 def test_children_started_under_a_limit_get_their_parents_original(lab, two):
     """This includes a child that no agent has noticed yet."""
     inside = ["nsenter", "--net=" + lab.netns("n1")]
-    parent = subprocess.Popen([*inside, sys.executable, "-c", SPAWNER_SCRIPT], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+    parent = subprocess.Popen(
+        [*inside, sys.executable, "-c", SPAWNER_SCRIPT], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
+    )
     children = []
 
     def spawn_child():

@@ -8,9 +8,9 @@ from random import Random
 
 import pytest
 
+from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.core.protocols.cluster import Status
 from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.nemeses.agent.processes.process import is_stopped
 from splitbrain.nemeses.fds import Fds
 from splitbrain.nemeses.memory import Memory

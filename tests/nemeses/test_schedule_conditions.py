@@ -5,10 +5,10 @@ from random import Random
 
 import pytest
 
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.generators import any_of, clients, limit, repeat, stagger
 from splitbrain.harness.core.generators.simulate import simulate
 from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.nemeses.schedule.driver import ScheduleDriver
@@ -176,7 +176,10 @@ def test_for_is_the_upper_bound_of_until(tmp_path):
     made = driver(tmp_path, '[[line]]\nat = "1s"\nfault = "pause"\nfor = "1T"\nuntil = "writes acknowledged > 1000000"')
     assert nemesis_invocations(made) == [(1.0, "pause", 1), (3.0, "heal", 1)]
     made = driver(tmp_path, '[[line]]\nat = "1s"\nfault = "pause"\nuntil = "node ready n2"')  # without `for`: the end, or the condition
-    assert nemesis_invocations(made, facts=[(0.5, "ready", "n2"), (4, "ready", "n3"), (5, "ready", "n2")]) == [(1.0, "pause", 1), (5.0, "heal", 1)]
+    assert nemesis_invocations(made, facts=[(0.5, "ready", "n2"), (4, "ready", "n3"), (5, "ready", "n2")]) == [
+        (1.0, "pause", 1),
+        (5.0, "heal", 1),
+    ]
     assert made.facts() == {("ready", "n2")}
     assert nemesis_invocations(made) == [(1.0, "pause", 1)]
 

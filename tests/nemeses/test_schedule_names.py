@@ -4,8 +4,8 @@ import pytest
 
 from splitbrain.harness.core.aliases import list_node_aliases
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.registry import find
 
 pytestmark = pytest.mark.cluster
 

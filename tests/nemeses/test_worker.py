@@ -5,15 +5,15 @@ from random import Random
 import pytest
 
 from splitbrain.harness.core.errors import LostError, Unsupported
-from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.nemeses.clock import Clock
 from splitbrain.nemeses.kill import Kill
 from splitbrain.nemeses.partition import Partition
 from splitbrain.nemeses.pause import Pause
 from splitbrain.nemeses.restart import Restart
-from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.node_selectors import check_selector
+from splitbrain.nemeses.schedule.parameters import parse_parameters
 from splitbrain.nemeses.schedule.worker import NemesisWorker
 
 FAULTS = {fault.name: fault for fault in (Partition(), Kill(), Pause(), Restart(), Clock())}

@@ -15,13 +15,13 @@ import time
 from pathlib import Path
 
 from splitbrain.harness.core import generators as gen
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
+from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.run.client_worker import ClientWorker
 from splitbrain.harness.run.interpreter import Interpreter
 from splitbrain.harness.store.journal import Journal
-from splitbrain.harness.core.protocols.target import Access, Node, get_declared_options
-from splitbrain.harness.core.protocols.workload import WorkloadContext
 
 
 class LoopbackSite:

@@ -9,10 +9,10 @@ from types import SimpleNamespace
 import pytest
 import pytest_asyncio
 
-from splitbrain.harness.core.protocols.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import Compacted, Definite, Indefinite, SetupError, UsageError
 from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.capabilities import CasRegister, Register, Replica, Set, Transactions, missing
 from splitbrain.harness.core.protocols.target import Node, get_declared_options
 from splitbrain.targets.etcd import RECIPES, Etcd
 from splitbrain.targets.etcd.client import DEFINITE_ERRORS, PAGE_SIZE, EtcdClient

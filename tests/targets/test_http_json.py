@@ -62,7 +62,10 @@ async def test_sized_chunked_and_empty_responses_share_one_connection():
 
 
 async def test_connection_closed_by_server_is_reopened():
-    async with serving(sized_response(b"1", b"Connection: close\r\n"), b"HTTP/1.1 200 close\r\n\r\n2", sized_response(b"3")) as (server, client):
+    async with serving(sized_response(b"1", b"Connection: close\r\n"), b"HTTP/1.1 200 close\r\n\r\n2", sized_response(b"3")) as (
+        server,
+        client,
+    ):
         assert [await client.post("/", 0) for _ in range(3)] == [(200, 1), (200, 2), (200, 3)]
         assert server.connections == 3
 

@@ -4,8 +4,8 @@ import msgspec
 import pytest
 
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import make_target
 from tests.harness.runs import splitbrain
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]

@@ -15,12 +15,12 @@ from splitbrain.harness.core.protocols.containers import Container, Survey
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.etcd import attached
 from splitbrain.targets.nats.logs import Logs
-from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.nats.preflight import list_version_warnings
+from splitbrain.targets.nats.queues import Queues
 from splitbrain.targets.rabbitmq import preflight as rabbitmq_survey
 from splitbrain.targets.redis import Redis
 from splitbrain.targets.redis.topology import ask, parse_info
-from tests.targets.tls_servers import NODE, make_site, make_target, real_server, get_refusal, write_and_read
+from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
 
 MIB = 1 << 20
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.harness.runs import wait_until_false, splitbrain
+from tests.harness.runs import splitbrain, wait_until_false
 from tests.targets.maelstrom_runs import NODES, run
 from tests.targets.programs import find_processes
 

@@ -9,7 +9,7 @@ import pytest
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order
 from splitbrain.harness.maelstrom.explore.starter import Starter, find_python_interpreter
 from splitbrain.harness.store.messages import read_messages
-from tests.harness.runs import find_only_run, wait_until_false, splitbrain
+from tests.harness.runs import find_only_run, splitbrain, wait_until_false
 from tests.targets.maelstrom_runs import EXAMPLES, NODES, build_go_program
 from tests.targets.programs import find_processes
 
@@ -95,7 +95,9 @@ def test_warm_start_of_script_behaves_like_cold_start(tmp_path):
                 running = starter.start(home, stdin, stdout, log.fileno())
             os.close(stdout)
             with os.fdopen(out) as file:
-                outputs.append((json.load(file), wait_until_false(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text()))
+                outputs.append(
+                    (json.load(file), wait_until_false(lambda running=running: running.poll() is None, 5), (tmp_path / "log").read_text())
+                )
             os.close(stdin)
             os.close(to)
         starter.close()

@@ -10,16 +10,22 @@ import pytest
 
 from splitbrain.harness.clusters.detection import adopt_instance_options, detect_systems
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, UsageError
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
-from splitbrain.targets.mariadb import Mariadb, start, preflight, connection
+from splitbrain.harness.store.resolve import get_promised_model
+from splitbrain.targets.mariadb import Mariadb, connection, preflight, start
 from splitbrain.targets.mariadb.client import MariadbClient
-from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
-from splitbrain.targets.mariadb.preflight import ServerState, _allows_create, _find_destructive_faults, _describe_missing_members, _find_problem
 from splitbrain.targets.mariadb.connection import DEFINITE_ERRORS, MariadbConnection, classify_error
+from splitbrain.targets.mariadb.detect import BOOTSTRAP_ROLE
+from splitbrain.targets.mariadb.preflight import (
+    ServerState,
+    _allows_create,
+    _describe_missing_members,
+    _find_destructive_faults,
+    _find_problem,
+)
 
 pytestmark = pytest.mark.cluster
 
@@ -164,8 +170,12 @@ def test_destructive_faults_are_reported():
     assert _find_destructive_faults([make_state()], False, []) == {}
     assert set(_find_destructive_faults([make_state(flush=2)], False, [])) == {"power"}
     assert "kill" in _find_destructive_faults([make_state(flush=0)], False, [])
-    assert set(_find_destructive_faults([make_state(logs=True)], False, [])) == {"power"}  # the log decides which transactions a restarted server keeps
-    assert "by hand" in _find_destructive_faults([make_state()], True, [])["kill"] and "partition" not in _find_destructive_faults([make_state()], True, [])
+    assert set(_find_destructive_faults([make_state(logs=True)], False, [])) == {
+        "power"
+    }  # the log decides which transactions a restarted server keeps
+    assert "by hand" in _find_destructive_faults([make_state()], True, [])["kill"] and "partition" not in _find_destructive_faults(
+        [make_state()], True, []
+    )
     assert "cake begins a new cluster" in _find_destructive_faults([make_state()], True, [Node("n1", 0, label="cake")])["restart"]
 
 
@@ -176,7 +186,8 @@ def test_already_broken_system_is_reported():
     assert _find_problem([bread, cake], {"n1": synced, "n2": joins}, [bread, cake], True) == "cake is not in step with the cluster"
     three = make_state(member={"wsrep_cluster_size": "3"})
     assert (
-        _describe_missing_members([three], 1) == "the cluster has 3 members, and 1 of them run here" and _describe_missing_members([three], 3) == _describe_missing_members([make_state()], 1) == ""
+        _describe_missing_members([three], 1) == "the cluster has 3 members, and 1 of them run here"
+        and _describe_missing_members([three], 3) == _describe_missing_members([make_state()], 1) == ""
     )
     receives = make_state(source={"Slave_IO_Running": "Yes", "Slave_SQL_Running": "Yes"})
     assert _find_problem([bread, cake], {"n1": make_state(), "n2": receives}, [bread], False) == ""

@@ -10,7 +10,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.targets.mariadb import Mariadb
 from splitbrain.targets.mariadb.topology import connect
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.sql_servers import wait_until_caught_up, check_all_capabilities
+from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

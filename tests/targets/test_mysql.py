@@ -3,10 +3,10 @@
 import pytest
 
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.targets.mariadb import Mariadb
 from tests.targets.mysql_mock import Server, attach
 

@@ -9,7 +9,7 @@ from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.options import read_options
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Node, get_declared_options
-from splitbrain.targets.nats import Nats, start, streams, preflight, connection
+from splitbrain.targets.nats import Nats, connection, preflight, start, streams
 from splitbrain.targets.nats.connection import classify_error
 
 pytestmark = pytest.mark.cluster

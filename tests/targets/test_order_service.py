@@ -9,19 +9,19 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.orders import Orders as OrdersChecker
-from splitbrain.harness.core.protocols.capabilities import Orders, Replica, missing
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.clusters.recipes import local_programs
 from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.harness.core.options import read_options
+from splitbrain.harness.core.protocols.capabilities import Orders, Replica, missing
+from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.harness.experiments.single_run import run_plan
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import get_declared_options
 from splitbrain.targets.order_service import OrderService
 from splitbrain.targets.order_service.app import claims, stock
 from splitbrain.targets.order_service.app.compacting import superseded
 from splitbrain.targets.order_service.app.offer import Offer, fold_offer
-from splitbrain.targets.order_service.app.true_time import Sample, samples_agree, is_more_precise
+from splitbrain.targets.order_service.app.true_time import Sample, is_more_precise, samples_agree
 from splitbrain.targets.order_service.client import PORT, DatabaseClient, OrderClient
 from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure, Replicas
@@ -111,7 +111,9 @@ def test_true_time_lies_between_request_and_answer():
 
 def test_jumped_clock_is_ignored_until_drift_could_explain_it():
     old = Sample(1000.0, 5.0, 5.01)
-    assert is_more_precise(old, Sample(1010.0, 15.0, 15.01)) and not is_more_precise(old, Sample(1010.0, 15.0, 15.3))  # as uncertain; more uncertain
+    assert is_more_precise(old, Sample(1010.0, 15.0, 15.01)) and not is_more_precise(
+        old, Sample(1010.0, 15.0, 15.3)
+    )  # as uncertain; more uncertain
     for jump in (0.4, -0.4):
         assert not samples_agree(old, Sample(1010.0 + jump, 15.0, 15.01))
         assert samples_agree(old, Sample(1500.0 + jump, 505.0, 505.01))

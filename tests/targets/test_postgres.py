@@ -10,16 +10,16 @@ import psycopg
 import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.harness.core.protocols.containers import Container
 from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.core.registry import find
 from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.client import PostgresClient
-from splitbrain.targets.postgres.patroni import read_failover_s, can_rejoin
-from splitbrain.targets.postgres.preflight import _find_destructive_faults
 from splitbrain.targets.postgres.connection import DEFINITE_ERRORS, PostgresConnection, classify_error
+from splitbrain.targets.postgres.patroni import can_rejoin, read_failover_s
+from splitbrain.targets.postgres.preflight import _find_destructive_faults
 from splitbrain.targets.sql.client import schema_name
 
 pytestmark = pytest.mark.cluster

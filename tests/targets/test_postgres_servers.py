@@ -10,7 +10,7 @@ from splitbrain.harness.core.errors import Definite, UsageError
 from splitbrain.targets.postgres import Postgres, preflight
 from splitbrain.targets.postgres.topology import ask
 from tests.targets.lab import Lab, LoopbackSite
-from tests.targets.sql_servers import wait_until_caught_up, check_all_capabilities
+from tests.targets.sql_servers import check_all_capabilities, wait_until_caught_up
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from splitbrain.__main__ import guarded
-from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
+from splitbrain.harness.core.protocols.capabilities import CAPABILITIES, Counter, Set, client_of, methods, missing
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.nemeses.agent.processes.process import identify_process
 from splitbrain.targets.program.calls import CALLS
@@ -23,7 +23,7 @@ from splitbrain.targets.program.contract import check_capability
 from testkit.twins import logs, objects, queues, registers, transactions
 from testkit.twins.play import Twin
 from tests.harness.runs import wait_until_false
-from tests.targets.programs import open_client, find_processes, write_program
+from tests.targets.programs import find_processes, open_client, write_program
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing]
 
@@ -123,9 +123,9 @@ async def test_closing_hung_program_kills_its_children(tmp_path):
 
 HARNESS_SCRIPT = """
 import asyncio, sys
-from tests.targets.programs import opened
+from tests.targets.programs import open_client
 async def main():
-    await opened(sys.argv[1])
+    await open_client(sys.argv[1])
     print("open", flush=True)
     await asyncio.sleep(60)
 asyncio.run(main())
@@ -247,7 +247,11 @@ async def test_correct_client_passes_client_check(capability, twin):
 
 
 def test_client_check_covers_every_supported_method():
-    assert CALLS.keys() == {name for name in CAPABILITIES if name not in UNSUPPORTED_CAPABILITIES} == {name for names in CORRECT_CLIENTS for name in names.split()}
+    assert (
+        CALLS.keys()
+        == {name for name in CAPABILITIES if name not in UNSUPPORTED_CAPABILITIES}
+        == {name for names in CORRECT_CLIENTS for name in names.split()}
+    )
     for name in CALLS:
         bases = [base for base in CALLS if issubclass(CAPABILITIES[name], CAPABILITIES[base])]
         assert {call.method for base in bases for call in CALLS[base]} >= set(methods(CAPABILITIES[name])), name

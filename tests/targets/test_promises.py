@@ -6,16 +6,16 @@ from types import SimpleNamespace
 import pytest
 
 from splitbrain.checkers.models import model_named
-from splitbrain.harness.cli.commands.show_command import show_command
 from splitbrain.harness.check.run_facts import add_run_facts
+from splitbrain.harness.cli.commands.show_command import show_command
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
+from splitbrain.harness.core.protocols.target import Target
 from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.target_loading import read_target_options
 from splitbrain.harness.run.promised import update_promise
 from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.store.resolve import get_promised_model
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Target
-from splitbrain.harness.core.target_loading import read_target_options
+from splitbrain.harness.store.resolve import get_promised_model
 
 SHIPPED = [name for name in list_registered("targets") if find("targets", name).__module__.startswith("splitbrain.targets.")]
 NON_SQL_TARGETS = ("etcd", "nats", "rabbitmq", "redis", "zookeeper")

@@ -41,7 +41,9 @@ async def test_unencodable_entry_fails_without_affecting_its_batch(tmp_path):
     # The sum of two has too many digits for Python to encode. An increment that never ended would block all others.
     node = make_lossy_cluster(tmp_path, SEED, loss=0.0, counters="crdt", fsync="always")["n1"]
     amounts = [1, 9 * 10**4299, 9 * 10**4299, 1]
-    ends = await asyncio.wait_for(asyncio.gather(*(call_node(node, "count", name="c", amount=n) for n in amounts), return_exceptions=True), 5)
+    ends = await asyncio.wait_for(
+        asyncio.gather(*(call_node(node, "count", name="c", amount=n) for n in amounts), return_exceptions=True), 5
+    )
     assert [type(end) for end in ends] == [type(None), type(None), ValueError, type(None)]
 
 

@@ -8,9 +8,9 @@ import pytest
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Access, Node
-from splitbrain.targets.rabbitmq import RabbitMQ, start, preflight, connection
-from splitbrain.targets.rabbitmq.detect import detect_rabbitmq
+from splitbrain.targets.rabbitmq import RabbitMQ, connection, preflight, start
 from splitbrain.targets.rabbitmq.connection import classify_error
+from splitbrain.targets.rabbitmq.detect import detect_rabbitmq
 
 pytestmark = pytest.mark.cluster
 

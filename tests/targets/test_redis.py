@@ -9,9 +9,9 @@ import pytest
 
 from splitbrain.harness.core.errors import Definite, Indefinite, UsageError
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.targets.redis import Redis, client, topology, start, preflight, connection
-from splitbrain.targets.redis.topology import ask, find_primaries
+from splitbrain.targets.redis import Redis, client, connection, preflight, start, topology
 from splitbrain.targets.redis.connection import classify_error
+from splitbrain.targets.redis.topology import ask, find_primaries
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [pytest.mark.cluster, pytest.mark.timing, pytest.mark.skipif(not shutil.which("redis-server"), reason="no redis-server here")]
@@ -221,7 +221,9 @@ def test_definite_errors_exist_in_library():
     errors = importlib.import_module("redis.exceptions")
     for name in connection.DEFINITE_ERRORS:
         assert name.isupper() or issubclass(getattr(errors, name), errors.RedisError)
-    assert isinstance(classify_error(errors.BusyLoadingError("loading"), errors.ResponseError), Definite)  # a ConnectionError to the library
+    assert isinstance(
+        classify_error(errors.BusyLoadingError("loading"), errors.ResponseError), Definite
+    )  # a ConnectionError to the library
     assert isinstance(classify_error(errors.ConnectionError("closed"), errors.ResponseError), Indefinite)
 
 

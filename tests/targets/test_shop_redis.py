@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from splitbrain.harness.core.protocols.capabilities import Set, missing
 from splitbrain.harness.core.errors import Definite, UsageError
+from splitbrain.harness.core.protocols.capabilities import Set, missing
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.experiments.single_run import run_plan
-from splitbrain.harness.store.resolve import check_fit, make_target, load_workload_class
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Access, Node
+from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target
 
 pytestmark = pytest.mark.cluster
 

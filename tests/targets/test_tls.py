@@ -15,7 +15,7 @@ import pytest
 from splitbrain.harness.core.errors import SetupError, UsageError
 from splitbrain.harness.core.protocols.target import Access
 from splitbrain.targets.zookeeper import topology
-from tests.targets.tls_servers import NODE, make_site, make_target, real_server, get_refusal, write_and_read
+from tests.targets.tls_servers import NODE, get_refusal, make_site, make_target, real_server, write_and_read
 
 pytestmark = pytest.mark.cluster
 DIRECT_TLS_TARGETS = ("etcd", "redis", "rabbitmq", "zookeeper")

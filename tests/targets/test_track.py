@@ -2,9 +2,9 @@
 
 import pytest
 
-from splitbrain.harness.cli.commands import run_command
-from splitbrain.harness.cli.app import main
 from splitbrain.harness.check.findings import SIDES, read_findings
+from splitbrain.harness.cli.app import main
+from splitbrain.harness.cli.commands import run_command
 from splitbrain.harness.core.registry import find
 from splitbrain.harness.run.setup import set_up
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.harness.check.findings import read_findings
+from splitbrain.harness.experiments.track import read_track_results
 from splitbrain.targets import FINDINGS
 from testkit.harness.docker_clusters import docker_unavailable_reason
 from tests.ci.retries import WrongVerdict
@@ -25,7 +25,9 @@ IN_DOCKER = [pytest.mark.docker, pytest.mark.skipif(bool(docker_unavailable_reas
 
 
 def test_every_system_has_a_tested_finding():
-    assert {finding.system for finding in read_findings(FINDINGS, list(CHEAP_FINDINGS))} == {finding.system for finding in read_findings(FINDINGS)}
+    assert {finding.system for finding in read_findings(FINDINGS, list(CHEAP_FINDINGS))} == {
+        finding.system for finding in read_findings(FINDINGS)
+    }
 
 
 @pytest.mark.slow
@@ -33,7 +35,9 @@ def test_every_system_has_a_tested_finding():
 @pytest.mark.parametrize("finding", [pytest.param(name, marks=IN_DOCKER if on == "docker" else ()) for name, on in CHEAP_FINDINGS.items()])
 def test_known_finding_is_reproduced(finding, tmp_path):
     for runs in (1, 2):  # once more if chance or a busy machine hid it, or left the control without a verdict
-        done = splitbrain("track", finding, "--cluster", CHEAP_FINDINGS[finding], "--repeat", runs, "--jobs", 2, "--store", tmp_path, timeout=590)
+        done = splitbrain(
+            "track", finding, "--cluster", CHEAP_FINDINGS[finding], "--repeat", runs, "--jobs", 2, "--store", tmp_path, timeout=590
+        )
         if done.returncode == 0:
             break
     rows = read_track_results(tmp_path / "track.jsonl", read_findings(FINDINGS, [finding]))

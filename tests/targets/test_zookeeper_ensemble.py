@@ -8,7 +8,7 @@ import pytest
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.protocols.target import Node
-from splitbrain.targets.zookeeper import Zookeeper, topology, preflight
+from splitbrain.targets.zookeeper import Zookeeper, preflight, topology
 from tests.targets.lab import Lab, LoopbackSite
 
 pytestmark = [

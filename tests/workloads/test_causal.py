@@ -7,9 +7,9 @@ from splitbrain.checkers.sessions import MonotonicReads, ReadYourWrites
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.generators import limit
 from splitbrain.harness.core.generators.simulate import simulate
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.history.history import History
 from splitbrain.workloads.causal import CausalWorkload
 
 

@@ -4,9 +4,9 @@ import time
 
 import pytest
 
-from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.errors import Compacted, Indefinite
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.core.protocols.workload import WorkloadContext
 from splitbrain.workloads.bank import BankWorkload
 from splitbrain.workloads.rw_register import RwRegisterWorkload

@@ -9,9 +9,9 @@ from splitbrain.checkers.objects import Linearizable
 from splitbrain.harness.check.protocol import CheckContext
 from splitbrain.harness.core.generators import limit
 from splitbrain.harness.core.generators.simulate import simulate
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 from splitbrain.harness.core.protocols.workload import WorkloadContext
+from splitbrain.harness.history.history import History
 from splitbrain.workloads.lock import MAX_CRASHES, LockWorkload
 
 LEASE_NS = 100

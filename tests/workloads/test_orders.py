@@ -54,7 +54,8 @@ def test_offer_ids_are_unique_and_orders_continue_briefly_after_an_offer_closes(
         late += op.time > ends
     assert late > 500
     live = max(
-        sum(opened[o].time <= op.time < opened[o].time + opened[o].value["lasts"] * SECOND + LATE_ORDERS_NS for o in opened) for op in ordered
+        sum(opened[o].time <= op.time < opened[o].time + opened[o].value["lasts"] * SECOND + LATE_ORDERS_NS for o in opened)
+        for op in ordered
     )
     assert live == LIVE_OFFERS
 

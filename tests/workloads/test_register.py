@@ -171,7 +171,9 @@ def test_invalid_parts_and_parts_without_a_thread_are_refused(parts, concurrency
 
 def test_the_same_seed_makes_the_same_ops_and_another_does_not():
     def shape(seed):
-        return [(op.f, op.value["key"]) for op in list_invocations(simulate(limit(200, make_workload(cas=True, seed=seed).load()), perfect, 6))]
+        return [
+            (op.f, op.value["key"]) for op in list_invocations(simulate(limit(200, make_workload(cas=True, seed=seed).load()), perfect, 6))
+        ]
 
     assert shape(1) == shape(1) != shape(2)
 

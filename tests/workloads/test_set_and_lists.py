@@ -59,7 +59,9 @@ def test_final_read_is_retried_until_ok_without_blocking_other_nodes():
 
 
 def test_a_node_that_never_answers_is_given_up():
-    history = simulate(make_workload(SetWorkload).final(), lambda op: Op(-1, op.time + 10, op.process, FAIL, op.f, None, "refused", op.node), 6)
+    history = simulate(
+        make_workload(SetWorkload).final(), lambda op: Op(-1, op.time + 10, op.process, FAIL, op.f, None, "refused", op.node), 6
+    )
     assert Counter(op.node for op in list_invocations(history)) == dict.fromkeys(NODES, 20)
 
 

@@ -39,7 +39,9 @@ def make_model(name: str, settings: Mapping[str, Any]) -> Model:
         model_class = getattr(importlib.import_module(f"splitbrain.checkers.objects.models.{module}"), attribute)
     else:
         if ".py" not in name and ":" not in name:
-            raise UsageError(f"there is no model {name!r}", way_out=f"there are: {', '.join(BUILTIN_MODELS)}; or give a file, ./my_model.py:Class")
+            raise UsageError(
+                f"there is no model {name!r}", way_out=f"there are: {', '.join(BUILTIN_MODELS)}; or give a file, ./my_model.py:Class"
+            )
         model_class = find("models", name, accept=lambda value: hasattr(value, "step") and not inspect.isabstract(value))
         if not isinstance(model_class, type) or not callable(getattr(model_class, "step", None)):
             raise UsageError(f"{name} is not a model: it has no step(state, act)", way_out="docs/checkers.md shows a model of 15 lines")

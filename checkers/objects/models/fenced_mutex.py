@@ -24,7 +24,11 @@ class FencedMutex(Mutex):
 
     def result_of(self, op: Operation) -> Any:
         """Return the token, or false for a refused acquire."""
-        return op.result if op.result == REFUSED else freeze(_extract_token(op.result) if _extract_token(op.result) is not None else _extract_token(op.ext))
+        return (
+            op.result
+            if op.result == REFUSED
+            else freeze(_extract_token(op.result) if _extract_token(op.result) is not None else _extract_token(op.ext))
+        )
 
     def admit(self, act: Act, where: str) -> None:
         """Require each granted acquire to have a token."""

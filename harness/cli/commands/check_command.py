@@ -1,6 +1,6 @@
 """`splitbrain check`: checks runs or history files in order and prints the verdicts as text or JSON.
 
-Histories from other tools are checked by the same code as our runs (`judging.py`). This module only ranks the exit codes.
+Histories from other tools are checked by the same code as our runs (`checking.py`). This module only ranks the exit codes.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.many_files import check_paths
 from splitbrain.harness.cli.options import check_question, resolve_history_path
 from splitbrain.harness.cli.stored_verdict import format_results, use_stored_verdict
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.many_files import check_paths
-from splitbrain.harness.store.results import Results, make_error_results
 from splitbrain.harness.core.util.formatting import escape_lines
+from splitbrain.harness.store.results import Results, make_error_results
 
 if TYPE_CHECKING:
     from splitbrain.harness.store.plan import Plan
@@ -45,7 +45,10 @@ def check_command(paths: Sequence[Path], question: CheckRequest, as_json: bool, 
         codes.append(results.exit_code)
         if as_json:
             if results.error:
-                sys.stdout.buffer.write(b'{"schema":1,"path":%s,"valid":null,"error":%s}\n' % (_encode_json_string(str(path)), _encode_json_string(results.error)))
+                sys.stdout.buffer.write(
+                    b'{"schema":1,"path":%s,"valid":null,"error":%s}\n'
+                    % (_encode_json_string(str(path)), _encode_json_string(results.error))
+                )
             else:
                 sys.stdout.buffer.write(format_results(results) + b"\n")
             sys.stdout.buffer.flush()

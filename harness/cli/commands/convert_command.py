@@ -9,9 +9,9 @@ import sys
 from pathlib import Path
 
 from splitbrain.harness.cli.options import resolve_history_path
+from splitbrain.harness.core.util.formatting import escape_line
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.core.util.formatting import escape_line
 
 
 def convert_command(source: Path, to: Path, format: str, to_format: str) -> int:

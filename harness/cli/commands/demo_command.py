@@ -38,8 +38,8 @@ SCENES = (
 
 def demo_command(store: str, quiet: bool, seed: int) -> int:
     """Run both scenes. Return 0 if both verdicts are as expected, 1 if one is not, and 2 if one is unknown."""
-    from splitbrain.harness.report.text import format_run_verdict
     from splitbrain.harness.experiments.single_run import run_plan
+    from splitbrain.harness.report.text import format_run_verdict
 
     check_seed(seed)
     outcomes = []

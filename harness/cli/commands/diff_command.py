@@ -16,19 +16,19 @@ from typing import NamedTuple
 
 import msgspec
 
-from splitbrain.harness.cli.options import parse_key_values, parse_duration_option
-from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.cli.options import parse_duration_option, parse_key_values
 from splitbrain.harness.clusters.client_site import ClientSite, site_at_addresses
 from splitbrain.harness.clusters.detection import can_detect
-from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
-from splitbrain.harness.core.registry import Untrusted
-from splitbrain.harness.clusters.replicas.compare import Comparison, compare_replicas, summarize_comparison, build_difference_table
+from splitbrain.harness.clusters.replicas.compare import Comparison, build_difference_table, compare_replicas, summarize_comparison
 from splitbrain.harness.clusters.replicas.differences import can_dump_replicas
-from splitbrain.harness.store.resolve import make_target
-from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
-from splitbrain.harness.store.runs import find_stored_run
+from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.registry import Untrusted
 from splitbrain.harness.core.target_loading import load_target_class
+from splitbrain.harness.store.plan import Plan, check_attach, locate_files, read_plan
+from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.store.runs import find_stored_run
 
 Site = AbstractAsyncContextManager[ClientSite]
 LOCATION_HINT = "HOST,HOST,..., --run RUN, --compose PROJECT, --label key=value or --containers a,b,c"

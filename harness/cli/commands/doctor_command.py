@@ -9,8 +9,8 @@ from __future__ import annotations
 import sys
 
 from splitbrain.harness.cli.doctor_faults import print_faults
-from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.core.registry import find, list_registered
 
 

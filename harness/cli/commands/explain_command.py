@@ -10,27 +10,27 @@ import sys
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.check.case import Case, CheckRequest, read_case, read_recorded_case
+from splitbrain.harness.check.checking import check_case
+from splitbrain.harness.check.infer import infer_model
+from splitbrain.harness.check.shrink import shrink
 from splitbrain.harness.cli.options import check_question, resolve_history_path
 from splitbrain.harness.cli.stored_verdict import use_stored_verdict
 from splitbrain.harness.core.errors import UsageError
-from splitbrain.harness.history.write import write_history
-from splitbrain.harness.check.case import Case, CheckRequest, read_case, read_recorded_case
-from splitbrain.harness.check.infer import infer_model
-from splitbrain.harness.check.checking import check_case
-from splitbrain.harness.check.shrink import shrink
-from splitbrain.harness.report.message_diagram import draw_anomaly_messages
-from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.core.registry import UntrustedCodeError
+from splitbrain.harness.core.util.formatting import escape_lines, format_times
+from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.history.write import write_history
 from splitbrain.harness.report.explain import explain_anomaly
 from splitbrain.harness.report.failures import isolate_failure
+from splitbrain.harness.report.message_diagram import draw_anomaly_messages
 from splitbrain.harness.report.summary import format_summary
 from splitbrain.harness.report.text import format_verdict
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.util.formatting import escape_lines, format_times
 
 
 class OutputOptions(NamedTuple):
-    """The output options of `explain`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
+    """The output options of `explain_anomaly`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
 
     minimize: bool = False
     out: Path | None = None
@@ -115,7 +115,12 @@ def _format_explanation(case: Case, results: Results, most: int, type_: str) -> 
     parts = format_summary(results)
     for number, anomaly in enumerate(shown[:most], 1):
         with isolate_failure("the explanation of an anomaly", results.path):
-            parts += ["", f"── {number} of {len(shown)} ".ljust(118, "─"), "", label_nodes(explain_anomaly(anomaly, case.history), results.nodes)]
+            parts += [
+                "",
+                f"── {number} of {len(shown)} ".ljust(118, "─"),
+                "",
+                label_nodes(explain_anomaly(anomaly, case.history), results.nodes),
+            ]
             parts += ["", "Messages:", *messages] if (messages := draw_anomaly_messages(Path(case.path), anomaly)) else []
     if len(shown) > most:
         parts += ["", f"{len(shown) - most} more: --most {len(shown)} shows them all"]

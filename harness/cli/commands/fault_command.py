@@ -1,7 +1,7 @@
 """`splitbrain fault KIND`: injects one fault into a running cluster for a given time, and heals it at the end or on Ctrl-C.
 
 It offers the faults of a run, with the same proofs that they took effect, but needs no target. The parameters are those of `splitbrain list
-faults`, validated as in a schedule. `breaking.py` does the work.
+faults`, validated as in a schedule. `manual_fault.py` does the work.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.options import check_seed, parse_json_options, split_list_option, parse_duration_option
+from splitbrain.harness.cli.options import check_seed, parse_duration_option, parse_json_options, split_list_option
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.core.protocols.fault_backend import LINK_EFFECTS
 from splitbrain.harness.core.registry import find, is_registered, list_registered
@@ -85,7 +85,9 @@ def _choose_cluster(plan: Plan, line: Mapping[str, Any]) -> None:
 def _build_schedule_line(kind: str, target: str, params: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fault as a schedule line. Raise UsageError for an unknown kind or an invalid parameter."""
     if not is_registered("faults", kind) and not kind.partition(":")[0].endswith(".py"):
-        raise UsageError(f"there is no fault {kind!r}", way_out=f"there are: {', '.join(list_registered('faults'))}; splitbrain list faults")
+        raise UsageError(
+            f"there is no fault {kind!r}", way_out=f"there are: {', '.join(list_registered('faults'))}; splitbrain list faults"
+        )
     fault = find("faults", kind)
     for key, value in params.items():
         if key not in fault.params:

@@ -6,9 +6,9 @@ leftovers by label. Runs that are still running are skipped unless --all is give
 
 from __future__ import annotations
 
-from splitbrain.harness.core.protocols.cluster import Ssh
-from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.util.formatting import format_count
 
@@ -39,6 +39,10 @@ def heal_command(everyone: bool, ssh: Ssh) -> int:
     if failed:
         print(f"{format_count(removed, 'thing')} removed; {failed} could not be removed (see above)")
         return 1
-    left = f"only the damage to files is left{where}: see above" if any(DAMAGE_REMAINS in line for line in printed) else f"nothing is left{where}"
+    left = (
+        f"only the damage to files is left{where}: see above"
+        if any(DAMAGE_REMAINS in line for line in printed)
+        else f"nothing is left{where}"
+    )
     print((f"{format_count(removed, 'thing')} removed; " if removed else "") + left)
     return 0

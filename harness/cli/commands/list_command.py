@@ -11,8 +11,8 @@ from typing import Any
 
 from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.runs import list_stored_runs
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.store.runs import list_stored_runs
 
 # Argument of `list` -> kind in the registry; "" for lists that come from elsewhere.
 KINDS = {
@@ -84,7 +84,7 @@ def _build_registry_table(kind: str) -> Any:
             table.add_row(name, f"judged {promise}by {', '.join(spec.name for spec in model.checkers)}")
         return table
     if kind == "formats":
-        from splitbrain.harness.history.formats import load_format, list_format_names
+        from splitbrain.harness.history.formats import list_format_names, load_format
 
         for name in list_format_names():
             try:

@@ -14,16 +14,24 @@ from pathlib import Path
 
 import msgspec
 
-from splitbrain.harness.cli.diagnostics.look import ALWAYS_DESTRUCTIVE_FAULTS, SystemReport, ProjectReport, inspect_project, inspect_hosts, select_only_system, probe_possible_faults
-from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.cli.diagnostics.draft import write_draft
+from splitbrain.harness.cli.diagnostics.look import (
+    ALWAYS_DESTRUCTIVE_FAULTS,
+    ProjectReport,
+    SystemReport,
+    inspect_hosts,
+    inspect_project,
+    probe_possible_faults,
+    select_only_system,
+)
 from splitbrain.harness.clusters.ssh.hosts import parse_hosts
+from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.store.plan import Plan, check_attach
-from splitbrain.harness.cli.diagnostics.draft import write_draft
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
 from splitbrain.harness.core.target_loading import load_target_class
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.store.plan import Plan, check_attach
 
 MIXES = frozenset({"default", "all"})  # values of --nemesis that mean a mix of all faults
 PROJECT_HINT = "--compose PROJECT, --label key=value or --containers a,b,c"
@@ -52,7 +60,9 @@ def look_command(plan: Plan, as_json: bool, draft_to: str = "") -> int:
         _print_systems(detection, _format_host_lines if plan.ssh else partial(_format_project_lines, plan))
     if plan.target and not detection.systems:
         way_out = "correct its `recognise` or `ports` (docs/target-look.md), or leave it out to see the systems that are known"
-        raise SetupError(f"nothing of {plan.target} runs there: {format_exclusions(detection.beside.items())}", "nothing was touched", way_out)
+        raise SetupError(
+            f"nothing of {plan.target} runs there: {format_exclusions(detection.beside.items())}", "nothing was touched", way_out
+        )
     if not detection.systems:
         select_only_system(detection, [])
     return 0 if any(not found.wrong for found in detection.systems) else 254
@@ -259,7 +269,10 @@ def _format_project_lines(plan: Plan, found: SystemReport, detection: ProjectRep
         yield f"others by --nemesis: {', '.join(free)}"
     yield from (escape_line(f"warning: {text}") for text in (*found.warnings, *found.on_restart))
     if found.avoided:
-        yield f"{', '.join(found.avoided)} are only injected by name: {found.avoided['kill']}\n    {format_risky_command(plan, found, ['kill'])}"
+        yield (
+            f"{', '.join(found.avoided)} are only injected by name: {found.avoided['kill']}\n    "
+            f"{format_risky_command(plan, found, ['kill'])}"
+        )
     if found.losing:
         intro = f"it holds {found.holds}. These faults could cost some of it" if found.holds else "These faults could cost data"
         yield f"{intro}, and are only made by name:"

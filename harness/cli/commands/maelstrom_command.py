@@ -16,14 +16,14 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.commands.maelstrom_explore import explore_command
-from splitbrain.harness.cli.options import check_seed, split_list_option
-from splitbrain.harness.cli.commands.run_command import validate_plan, run_and_report
-from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.check.case import MAX_NODES
+from splitbrain.harness.cli.commands.maelstrom_explore import explore_command
+from splitbrain.harness.cli.commands.run_command import run_and_report, validate_plan
+from splitbrain.harness.cli.options import check_seed, split_list_option
+from splitbrain.harness.core.errors import UsageError
 from splitbrain.harness.core.registry import check_consistency, find
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.store.plan import Plan
 
 EVENTUAL = ("broadcast", "g-set", "g-counter", "pn-counter")
 COUNTERS = ("g-counter", "pn-counter")
@@ -97,7 +97,9 @@ def test_command(given: Mapping[str, Any]) -> int:
 def list_notices(given: Mapping[str, Any]) -> list[str]:
     """Return a warning for each given option that has no effect or may not do what the user expects."""
     api, fixed = given["workload"], _fix_dashes(given)
-    unused = {name: f"with -w {api}" for name, (default, apis) in WORKLOAD_SPECIFIC_OPTIONS.items() if given[name] != default and api not in apis}
+    unused = {
+        name: f"with -w {api}" for name, (default, apis) in WORKLOAD_SPECIFIC_OPTIONS.items() if given[name] != default and api not in apis
+    }
     if given["explore"]:
         unused |= {name: "with --explore" for name, default in IGNORED_BY_EXPLORE.items() if given[name] != default}
     elif given["operations"] != 20:

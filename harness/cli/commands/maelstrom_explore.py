@@ -15,15 +15,15 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.check.verify import REJECTED
 from splitbrain.harness.cli.commands.run_command import run_and_report
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_INTERRUPTED, EXIT_UNKNOWN, EXIT_USAGE, SplitbrainError, summarize_error
-from splitbrain.harness.check.verify import REJECTED
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.record import played_orders
 from splitbrain.harness.maelstrom.explore.simulation import Execution
 from splitbrain.harness.run.setup import Setup, set_up
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.util.formatting import format_count
 
 DEFAULT_LOSS = 0.05
 SHRINK_S, SHRINK_SETTLE_S = 30.0, 0.5
@@ -55,7 +55,9 @@ def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
     quiet = given["quiet"] or given["json"]
     with tempfile.TemporaryDirectory() as folder:
         result = Path(folder) / "found.json"
-        code = setup.cluster.enclose(lambda: _explore_and_shrink(setup, given["explore"], Order(plan.seed, given["operations"], loss), result, quiet))
+        code = setup.cluster.enclose(
+            lambda: _explore_and_shrink(setup, given["explore"], Order(plan.seed, given["operations"], loss), result, quiet)
+        )
         if code or not result.is_file():
             return code or EXIT_UNKNOWN
         found = msgspec.json.decode(result.read_bytes(), type=ExploreResult)
@@ -116,7 +118,9 @@ def _explore_and_shrink(setup: Setup, orders: int, base: Order, result: Path, qu
                 shrunk = shrink_order(Player(setup, min(SHRINK_SETTLE_S, setup.target.settle_s)), outcome, SHRINK_S)
             found.order, found.played = shrunk.outcome.order, shrunk.outcome.played
             found.says = f"order {played:,} of {orders:,} shows {outcome.found.type} (seed {base.seed}, {found.took_s:.1f} s); "
-            size_after = f"{format_count(len(shrunk.outcome.played.planned), 'operation')} and {format_count(shrunk.outcome.messages, 'message')}"
+            size_after = (
+                f"{format_count(len(shrunk.outcome.played.planned), 'operation')} and {format_count(shrunk.outcome.messages, 'message')}"
+            )
             if shrunk.again:
                 before = f"{format_count(len(outcome.played.planned), 'operation')} and {format_count(outcome.messages, 'message')}"
                 found.says += f"it needs {size_after} of {before} ({shrunk.tries} tries)"
@@ -129,7 +133,9 @@ def _explore_and_shrink(setup: Setup, orders: int, base: Order, result: Path, qu
     except KeyboardInterrupt:
         return EXIT_INTERRUPTED
     except Exception as error:  # an exception would not be reported outside the namespaces
-        bug = SplitbrainError(f"Splitbrain itself failed: {summarize_error(error)}", "this is a bug in Splitbrain", "run the test without --explore")
+        bug = SplitbrainError(
+            f"Splitbrain itself failed: {summarize_error(error)}", "this is a bug in Splitbrain", "run the test without --explore"
+        )
         print(bug, file=sys.stderr, flush=True)
         return EXIT_INTERNAL
     return 0

@@ -16,9 +16,17 @@ from splitbrain.harness.cli.options import check_seed
 from splitbrain.harness.compiled.parallel import count_cores
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError
 from splitbrain.harness.experiments.batch import forward_signals
-from splitbrain.harness.experiments.matrix import SINGLE_RUN_SIDES, SIDES, Row, read_matrix_rows
-from splitbrain.harness.experiments.matrix_results import Measurement, keep, measure_side, replace, read_measurements
-from splitbrain.harness.experiments.matrix_table import COLUMNS, is_as_expected, format_matrix_conditions, format_matrix_page, format_matrix_row, find_unfair_pairs, find_witness_run
+from splitbrain.harness.experiments.matrix import SIDES, SINGLE_RUN_SIDES, Row, read_matrix_rows
+from splitbrain.harness.experiments.matrix_results import Measurement, keep, measure_side, read_measurements, replace
+from splitbrain.harness.experiments.matrix_table import (
+    COLUMNS,
+    find_unfair_pairs,
+    find_witness_run,
+    format_matrix_conditions,
+    format_matrix_page,
+    format_matrix_row,
+    is_as_expected,
+)
 from splitbrain.harness.experiments.matrix_view import MatrixView
 from splitbrain.harness.store.resolve import load_cluster_class, make_target
 from splitbrain.harness.store.runs import report_write_errors
@@ -57,7 +65,11 @@ def matrix_command(
     if jobs < 0:
         raise UsageError(f"--jobs {jobs} is not a number of runs", way_out="--jobs 1; 0 runs one for each core")
     load_cluster_class(cluster)
-    rows, all_rows, path = read_matrix_rows(Path(folder), pattern), read_matrix_rows(Path(folder)), Path(store) / f"matrix-{found.name}.jsonl"
+    rows, all_rows, path = (
+        read_matrix_rows(Path(folder), pattern),
+        read_matrix_rows(Path(folder)),
+        Path(store) / f"matrix-{found.name}.jsonl",
+    )
     figures = read_measurements(path, all_rows)
     wanted = MatrixOptions(range(first_seed, first_seed + seeds), requested_sides, cluster, store, jobs or count_cores())
     if again:

@@ -14,11 +14,11 @@ from pathlib import Path
 from splitbrain.harness.cli.commands.show_command import load_or_check_results
 from splitbrain.harness.cli.stored_verdict import warn_about_untrusted_code
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.store.files import is_regular_file, read_regular_file
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
 from splitbrain.harness.store.trust import is_own_page, record_page
-from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
 
 def open_command(what: str, store: str, allow_code: bool = False) -> int:

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.cli.options import check_seed, parse_key_values
 from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.cli.options import check_seed, parse_key_values
 from splitbrain.harness.core.errors import EXIT_UNKNOWN, SetupError, UsageError
 from splitbrain.harness.store.plan import Plan
 
@@ -76,10 +76,10 @@ def _level_to_json(level: Any) -> dict[str, Any]:
 
 def _prepare_plans(asked: PacelcOptions) -> tuple[dict[str, Plan], Path]:
     """Build and validate the plans of all levels before any runs. Return them with the folder for the page and the schedule."""
-    from splitbrain.harness.experiments.pacelc.level import DEADLINE_S, check_time, format_pacelc_schedule
-    from splitbrain.harness.store.resolve import check_fit, make_target, load_workload_class
     from splitbrain.harness.core.protocols.target import get_failover_time
     from splitbrain.harness.core.target_loading import load_target_class
+    from splitbrain.harness.experiments.pacelc.level import DEADLINE_S, check_time, format_pacelc_schedule
+    from splitbrain.harness.store.resolve import check_fit, load_workload_class, make_target
 
     found = load_target_class(asked.target)
     if asked.cluster not in CLUSTERS:
@@ -134,7 +134,7 @@ def select_levels(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[
 def _print_table(console: Any, levels: Sequence[Any]) -> None:
     from rich.table import Table
 
-    from splitbrain.harness.experiments.pacelc.page import HEADERS, LEGEND, format_level_row, describe_level
+    from splitbrain.harness.experiments.pacelc.page import HEADERS, LEGEND, describe_level, format_level_row
 
     table = Table(box=None, pad_edge=False, header_style="dim")
     for head in HEADERS:

@@ -24,8 +24,8 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
         print("the checkers' kernels are compiled")
     if target:
         from splitbrain.harness.cli.options import parse_key_values
-        from splitbrain.harness.store.resolve import load_cluster_class, make_target
         from splitbrain.harness.store.plan import Plan
+        from splitbrain.harness.store.resolve import load_cluster_class, make_target
 
         plan = Plan(target=target, cluster=cluster, target_options=parse_key_values(options, "-o"))
         instance = make_target(plan)
@@ -41,6 +41,7 @@ def prepare_command(target: str, cluster: str, options: list[str], kernels: bool
             found = failover.save_failover_time(instance.name, cluster, plan.target_options, times)
             durations = ", ".join(f"{each:.2f}" for each in times)
             print(
-                f"T = {found:g} s (failovers took {durations} s; declared: {instance.failover_s:g} s); later runs use it, -o T= overrides it"
+                f"T = {found:g} s (failovers took {durations} s; declared: {instance.failover_s:g} s); later runs use it, -o T= "
+                "overrides it"
             )
     return 0

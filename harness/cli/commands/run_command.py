@@ -1,6 +1,6 @@
 """`splitbrain run`: builds a plan, executes it, prints the verdict and returns the exit code.
 
-The plan comes from the command line, or from a plan file whose values options can override. `life.py` executes it.
+The plan comes from the command line, or from a plan file whose values options can override. `single_run.py` executes it.
 """
 
 from __future__ import annotations
@@ -14,17 +14,22 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.cli.commands.check_command import check_junit_path, report_to_ci
-from splitbrain.harness.cli.options import check_budget, check_seed, parse_key_values, normalize_labels, split_list_option
+from splitbrain.harness.cli.options import check_budget, check_seed, normalize_labels, parse_key_values, split_list_option
 from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SplitbrainError, UsageError
-from splitbrain.harness.check.case import MAX_NODES, Budget
 from splitbrain.harness.core.registry import check_consistency, find
+from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.plan import Plan, check_attach, locate_files
 from splitbrain.harness.store.results import make_error_results
-from splitbrain.harness.core.util.formatting import escape_lines
 
-_PLAN_FIELD_BY_OPTION = {"option": "target_options", "workload_option": "workload_options", "timeout": "check_timeout", "memory": "check_memory_mb"}
+_PLAN_FIELD_BY_OPTION = {
+    "option": "target_options",
+    "workload_option": "workload_options",
+    "timeout": "check_timeout",
+    "memory": "check_memory_mb",
+}
 _NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands", "allow_code", "no_html"}
 
 
@@ -33,7 +38,9 @@ def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
     try:
         plan, allowed = _build_plan(given, explicit)
     except SplitbrainError as error:
-        partial_plan = Plan(str(given["target"]), workload=given["workload"], nemesis=split_list_option(given["nemesis"]), compose=given["compose"])
+        partial_plan = Plan(
+            str(given["target"]), workload=given["workload"], nemesis=split_list_option(given["nemesis"]), compose=given["compose"]
+        )
         _report_no_verdict(partial_plan, str(error), given["junit"], bool(given["json"]))
         raise
     quiet, details = bool(given["quiet"]) or bool(given["json"]), bool(given["details"])
@@ -45,7 +52,7 @@ def _build_plan(given: Mapping[str, Any], explicit: set[str]) -> tuple[Plan, boo
     given, explicit = _expand_stored_run(given, explicit)
     plan = plan_from_options(given, explicit)
     if not plan.target or plan.attach:
-        from splitbrain.harness.cli.commands.look_command import choose_target, apply_detected_settings
+        from splitbrain.harness.cli.commands.look_command import apply_detected_settings, choose_target
 
         (apply_detected_settings if plan.target else choose_target)(plan)
     if not str(given["target"]).endswith(".toml"):  # a plan file is complete
@@ -74,10 +81,12 @@ def _is_replay(plan: Plan, target: str) -> bool:
 
 def _apply_measured_failover(plan: Plan) -> None:
     """Add the failover time T that `prepare --measure` saved to the plan's target options, unless T is given."""
-    from splitbrain.harness.experiments.failover import load_failover_time
     from splitbrain.harness.core.target_loading import load_target_class
+    from splitbrain.harness.experiments.failover import load_failover_time
 
-    found = None if "T" in plan.target_options else load_failover_time(load_target_class(plan.target).name, plan.cluster, plan.target_options)
+    found = (
+        None if "T" in plan.target_options else load_failover_time(load_target_class(plan.target).name, plan.cluster, plan.target_options)
+    )
     if found is not None:
         plan.target_options["T"] = found
         print(f"T = {found:g} s, as measured here; -o T= overrides it", file=sys.stderr, flush=True)
@@ -93,8 +102,8 @@ def run_and_report(
     html: bool = True,
 ) -> int:
     """Run and check a plan, print the verdict, and return the exit code."""
-    from splitbrain.harness.report.text import format_run_verdict
     from splitbrain.harness.experiments.single_run import run_plan
+    from splitbrain.harness.report.text import format_run_verdict
 
     check_junit_path(junit)
     start = time.monotonic()

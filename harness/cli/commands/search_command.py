@@ -14,23 +14,23 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.cli.options import parse_key_values, split_list_option, parse_duration_option
-from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.commands.run_command import validate_plan
+from splitbrain.harness.cli.options import parse_duration_option, parse_key_values, split_list_option
+from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
-from splitbrain.harness.experiments.batch import forward_signals
-from splitbrain.harness.experiments.repeats import Rate
-from splitbrain.harness.experiments.reductions import describe_fault_line
 from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.reductions import describe_fault_line
+from splitbrain.harness.experiments.repeats import Rate
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
-from splitbrain.harness.experiments.search.loop import SearchSettings, SearchLoop
-from splitbrain.harness.experiments.search.shrinking import get_case_paths, shrink_all, read_shrink_progress, find_pending_shrinks
+from splitbrain.harness.experiments.search.loop import SearchLoop, SearchSettings
+from splitbrain.harness.experiments.search.shrinking import find_pending_shrinks, get_case_paths, read_shrink_progress, shrink_all
+from splitbrain.harness.run.setup import set_up
 from splitbrain.harness.store.plan import Plan, locate_files, read_plan
 from splitbrain.harness.store.provenance import store_plan
 from splitbrain.harness.store.runs import report_write_errors
 from splitbrain.harness.store.toml_file import load_toml
-from splitbrain.harness.core.util.formatting import format_count
 
 SHRINK_TIME_SHARE = 0.25  # share of the time that is reserved for shrinking
 CHANGEABLE_FIELDS = ("store", "seed", "time_limit", "own_faults")  # plan fields that may differ when a search is resumed
@@ -122,7 +122,10 @@ def _build_plan(given: Mapping[str, Any], allow_code: bool = False) -> Plan:
         plan = Plan(target=target, nemesis=split_list_option(given["nemesis"]) or ["default"])
         for name in ("cluster", "nodes", "workload", "rate", "interval", "consistency", "time_limit"):
             setattr(plan, name, given[name])
-        plan.target_options, plan.workload_options = parse_key_values(given["option"], "-o"), parse_key_values(given["workload_option"], "-w")
+        plan.target_options, plan.workload_options = (
+            parse_key_values(given["option"], "-o"),
+            parse_key_values(given["workload_option"], "-w"),
+        )
         locate_files(plan)
     plan.healthy, plan.seed, plan.store = 2.0, int(given["seed"]), str(given["store"])
     if plan.attach:
@@ -165,7 +168,8 @@ def _print_summary(book: Corpus, folder: Path) -> None:
     for run in book.runs:
         parts[min(QUARTERS - 1, int(run.at_s / last * QUARTERS))] += run.new
     print(
-        f"\n{format_count(len(book.runs), 'run')} in {last / 60:.0f} min, {format_count(len(book.seen), 'behaviour')}: {', '.join(map(str, parts))}",
+        f"\n{format_count(len(book.runs), 'run')} in {last / 60:.0f} min, {format_count(len(book.seen), 'behaviour')}: "
+        f"{', '.join(map(str, parts))}",
         end="",
     )
     print(f" new in each quarter of the time; {book.novelty_rate:.1%} of what the next run shows is new")

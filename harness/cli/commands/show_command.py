@@ -9,14 +9,14 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.cli.stored_verdict import format_results, warn_about_untrusted_code, read_results
+from splitbrain.harness.cli.stored_verdict import format_results, read_results, warn_about_untrusted_code
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_option
 from splitbrain.harness.core.registry import find, list_registered, load_user_class
+from splitbrain.harness.core.util.formatting import escape_lines
 from splitbrain.harness.store.files import replace_file
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import find_stored_run
-from splitbrain.harness.core.util.formatting import escape_lines
 
 
 def show_command(what: str, store: str, as_json: bool, details: bool = False, allow_code: bool = False) -> int:
@@ -97,9 +97,9 @@ def _show_fault(cls: Any) -> int:
 
 def _show_target(name: str) -> int:
     from splitbrain.harness.cli.target_promises import format_promises
-    from splitbrain.harness.store.resolve import list_supported_workloads
     from splitbrain.harness.core.protocols.target import get_declared_options
     from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+    from splitbrain.harness.store.resolve import list_supported_workloads
 
     cls = load_target_class(name)
     code = _show_options(cls, "target", "-o", get_declared_options(cls))

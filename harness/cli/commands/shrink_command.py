@@ -17,10 +17,10 @@ from splitbrain.harness.cli.replay import Replay
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, UsageError
 from splitbrain.harness.experiments.batch import forward_signals
+from splitbrain.harness.experiments.reductions import ShrinkCase, describe_case, describe_fault_line, read_node_roles, simplify_line
 from splitbrain.harness.experiments.shrink_run import RunShrinker, write_case
-from splitbrain.harness.experiments.reductions import ShrinkCase, read_node_roles, simplify_line, describe_case, describe_fault_line
-from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.events import read_events
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.runs import find_stored_run, report_write_errors
 from splitbrain.harness.store.toml_file import load_toml
 

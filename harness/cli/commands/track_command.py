@@ -12,14 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
+from splitbrain.harness.check.findings import RISKY, SAFE, SIDES, Finding, read_findings
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError, UsageError
+from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.experiments.batch import forward_signals
 from splitbrain.harness.experiments.result_rows import add_row
 from splitbrain.harness.experiments.track import TrackResult, describe_missed_fact, read_track_results, run_side
-from splitbrain.harness.experiments.track_table import summarize_track_runs, format_track_table, format_track_row
-from splitbrain.harness.check.findings import RISKY, SAFE, SIDES, Finding, read_findings
+from splitbrain.harness.experiments.track_table import format_track_row, format_track_table, summarize_track_runs
 from splitbrain.harness.store.runs import report_write_errors
-from splitbrain.harness.core.util.formatting import format_count
 
 PRINTED_COLUMNS = ("system", "setting, fault", "anomaly", "found", "first after", "control")
 

@@ -11,20 +11,20 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.util.deadlines import Deadline
-from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.protocols.cluster import Attach, Ssh
-from splitbrain.harness.clusters.docker.project import Project, open_project
-from splitbrain.harness.clusters.detection import System, adopt_instance_options, find_system, describe_undetected, detect_systems
-from splitbrain.harness.clusters.ssh.inspector import HostServices, open_hosts
-from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.resolve import supports_workload
+from splitbrain.harness.clusters.detection import System, adopt_instance_options, describe_undetected, detect_systems, find_system
+from splitbrain.harness.clusters.docker.project import Project, open_project
+from splitbrain.harness.clusters.ssh.inspector import HostServices, open_hosts
+from splitbrain.harness.core.aliases import format_exclusions
+from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach, Ssh
 from splitbrain.harness.core.protocols.containers import Container, Survey
 from splitbrain.harness.core.protocols.target import get_declared_options
+from splitbrain.harness.core.registry import find, list_registered
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
+from splitbrain.harness.core.util.deadlines import Deadline
 from splitbrain.harness.core.util.user_code import call_hook, to_user_error
+from splitbrain.harness.store.resolve import supports_workload
 
 BROKEN_PREFIX, REPAIR_HINT = "it is broken already: ", "repair it first, or name a target to test it as it is"
 INSPECT_TIMEOUT_S = 20.0
@@ -110,7 +110,7 @@ def inspect_hosts(ssh: Ssh, options: Mapping[str, Any], target: str = "") -> Pro
 
 def probe_possible_faults(looked: ProjectReport) -> None:
     """Find out which faults this Docker Engine supports by trying them on a node of our own, and add the result to the report."""
-    from splitbrain.harness.cli.diagnostics.probing import probe_clusters, build_support_rows
+    from splitbrain.harness.cli.diagnostics.probing import build_support_rows, probe_clusters
 
     probed = probe_clusters(["docker"])
     looked.not_tried = probed["docker"].why

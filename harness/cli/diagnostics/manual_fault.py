@@ -23,18 +23,18 @@ from typing import Any, ClassVar
 
 import msgspec
 
-from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.cli.diagnostics.view import FaultView
-from splitbrain.harness.core.aliases import Aliases, resolve_names, list_node_aliases, resolve_name
-from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
-from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
-from splitbrain.harness.core.protocols.fault import View
-from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.clusters.backends.damaged_files import damaged_by
-from splitbrain.harness.core.registry import find
-from splitbrain.harness.store.resolve import load_cluster_class
-from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.core.aliases import Aliases, list_node_aliases, resolve_name, resolve_names
+from splitbrain.harness.core.errors import EXIT_UNKNOWN, EXIT_VALID, LostError, SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.core.protocols.cluster import Cluster, ClusterSpec, ExcludedContainer
+from splitbrain.harness.core.protocols.fault import View
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Site, Target, node_names
+from splitbrain.harness.core.registry import find
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
+from splitbrain.harness.store.plan import Plan
+from splitbrain.harness.store.resolve import load_cluster_class
 
 ATTACH_TIMEOUT_S, DETACH_TIMEOUT_S, OP_TIMEOUT_S = 120.0, 90.0, 60.0
 REFRESH_INTERVAL_S = 0.5
@@ -223,7 +223,9 @@ class ManualFault:
         if self.result.in_place and not instant:
             done = await _await_with_timeout(worker.invoke(Op(1, 0, "nemesis:0", INVOKE, "heal", {"of": 0})), "the heal did not complete")
             heal = (done.value.get("evidence") or {}) if done is not None else {}
-            self.result.why = str(done.error or "") if done is not None else f"the heal did not complete within {scale_limit(OP_TIMEOUT_S):g} s"
+            self.result.why = (
+                str(done.error or "") if done is not None else f"the heal did not complete within {scale_limit(OP_TIMEOUT_S):g} s"
+            )
         final_heal = await _await_with_timeout(cluster.plane.heal(closing=True), "the final heal did not complete")
         self.result.healed = final_heal is not None and bool(final_heal["healed"])
         self.result.exercised = bool((self.result.evidence if instant else heal).get("exercised"))
@@ -255,7 +257,8 @@ class ManualFault:
         except (SplitbrainError, TimeoutError) as error:
             self.result.healed = False
             self.result.why = (
-                str(error).partition("\n")[0] or f"the clean-up did not complete within {scale_limit(DETACH_TIMEOUT_S):g} s; run splitbrain heal"
+                str(error).partition("\n")[0]
+                or f"the clean-up did not complete within {scale_limit(DETACH_TIMEOUT_S):g} s; run splitbrain heal"
             )
 
 

@@ -22,16 +22,16 @@ from typing import Any, ClassVar, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.backends.client_names import EFFECT
-from splitbrain.harness.clusters.clients.relay_control import client_partition_mechanism as clients_mechanism
-from splitbrain.harness.core.protocols.cluster import ClusterSpec
-from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
-from splitbrain.harness.core.registry import find, list_registered
-from splitbrain.harness.store.resolve import load_cluster_class
+from splitbrain.harness.clusters.clients.relay_control import client_partition_mechanism as clients_mechanism
+from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, Recipe, Target
+from splitbrain.harness.core.registry import find, list_registered
+from splitbrain.harness.core.util.deadlines import scale_limit
+from splitbrain.harness.store.resolve import load_cluster_class
 
 PROBE_TIMEOUT_S, CLEANUP_TIMEOUT_S = 30.0, 60.0
 

@@ -11,9 +11,9 @@ import sys
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.util.node_labels import label_nodes
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files, format_file_names
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.node_labels import label_nodes
 
 PROOF_FIELDS = ("offset_ns", "measured", "pids", "was_up", "note", "why")  # fields of a node or pair, shown after in_place if present
 MAX_ROWS_SHOWN = 12
@@ -113,7 +113,10 @@ class FaultView:
             rest = [files] * bool(files) + ["not everything is as it was (see above)"] * bool(result.left_behind or result.moved)
             print(f"healed, but {'; '.join(rest)}" if rest else "healed: nothing is left", flush=True)
             return
-        print(f"NOT healed: {label_nodes(result.why, self.names)}" + (f"; {files}" if files else "") + "\nWay out: splitbrain heal", flush=True)
+        print(
+            f"NOT healed: {label_nodes(result.why, self.names)}" + (f"; {files}" if files else "") + "\nWay out: splitbrain heal",
+            flush=True,
+        )
 
 
 def _format_nodes(result: Any) -> str:

@@ -26,8 +26,8 @@ from starlette.requests import Request
 from starlette.responses import FileResponse, HTMLResponse, JSONResponse, Response
 from starlette.routing import Route
 
-from splitbrain.harness.cli.web.listing import Listing, format_csv, list_settings, read_live_state, read_stored_results
 from splitbrain.harness.cli.commands.open_command import ensure_report_page
+from splitbrain.harness.cli.web.listing import Listing, format_csv, list_settings, read_live_state, read_stored_results
 from splitbrain.harness.core.errors import SplitbrainError, UsageError
 from splitbrain.harness.core.masking import mask_bytes
 from splitbrain.harness.core.registry import ALLOW_CODE, UntrustedCodeError
@@ -89,7 +89,9 @@ def create_app(store: Path, hosts: Collection[str]) -> Starlette:
                 raise HTTPException(404, "no such run is stored and judged")
             (verdict, first), *rest = build_summary_parts(results)
             summary_lines = [(verdict, first.partition(": ")[2]), *rest]
-            sides.append({"name": name, "said": summary_lines, "details": "\n".join(format_details(RunData(results))), "plan": list_settings(folder)})
+            sides.append(
+                {"name": name, "said": summary_lines, "details": "\n".join(format_details(RunData(results))), "plan": list_settings(folder)}
+            )
         for side, other in zip(sides, reversed(sides), strict=True):
             side["alone"] = [setting for setting in side["plan"] if setting not in other["plan"]]
         return render("compare.html.jinja", sides=sides)

@@ -18,19 +18,19 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from splitbrain.harness.check.intervals import describe_value
 from splitbrain.harness.cli.stored_verdict import read_results
 from splitbrain.harness.core.errors import SplitbrainError
-from splitbrain.harness.check.intervals import describe_value
 from splitbrain.harness.core.masking import mask_option
-from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.core.util.node_labels import label_nodes, read_node_labels
 from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.files import is_regular_file
 from splitbrain.harness.store.plan import read_plan
 from splitbrain.harness.store.results import Results
 from splitbrain.harness.store.runs import list_stored_runs
-from splitbrain.harness.core.util.formatting import escape_line
 
 FORMULA_PREFIXES = ("=", "+", "-", "@")  # first characters of a spreadsheet formula
 SILENT_NS = 2_000_000_000  # a node with no ok operation for this long is shown as unresponsive

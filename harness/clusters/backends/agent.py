@@ -22,19 +22,19 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.util.deadlines import measure_slowdown, scale_limit
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
-from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, Unsupported
-from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, Mechanism, Pair
-from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
+from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.disks import DiskFaults
 from splitbrain.harness.clusters.backends.kills import Kill, kill_evidence, merge_undo_evidence
-from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentLink, AgentError
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
-from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
+from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
+from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
 from splitbrain.harness.clusters.backends.stopping import StoppingNodes, has_exited
 from splitbrain.harness.clusters.backends.undo import PendingUndo, Undo
+from splitbrain.harness.core.errors import LostError, SetupError, SplitbrainError, Unsupported
+from splitbrain.harness.core.protocols.cluster import AgentHost, Emit, Say
+from splitbrain.harness.core.protocols.fault_backend import ClockChange, Evidence, Mechanism, Pair
+from splitbrain.harness.core.util.deadlines import measure_slowdown, scale_limit
 
 MAX_AGENT_RESTARTS = 3
 IN_FLIGHT_S = 15.0  # how long the last heal waits for a running injection
@@ -420,11 +420,11 @@ class AgentPlane:
     # The methods that disk faults use.
 
     async def ask(self, do: str, **fields: Any) -> Evidence:
-        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
+        """Send a command to the agent. Raise `AgentError` if it fails, and LostError if the agent is lost."""
         return await self._call(do, **fields)
 
     async def read(self, do: str, **fields: Any) -> Evidence:
-        """Send a read-only command, without using up one of the limited agent restarts. Raise `Refused` or `AgentGone`."""
+        """Send a read-only command, without using up one of the limited agent restarts. Raise `AgentError` or `AgentGone`."""
         return await self._link.call(do, **fields)
 
     async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
@@ -454,7 +454,7 @@ class AgentPlane:
         return {node for kill in self._down.values() for node in kill.nodes}
 
     async def _call(self, do: str, **fields: Any) -> Evidence:
-        """Send a command to the agent, first replacing it if it has died. Raise `Refused` or LostError."""
+        """Send a command to the agent, first replacing it if it has died. Raise `AgentError` or LostError."""
         if self._link.gone.is_set():
             await self._replace_agent()
         try:

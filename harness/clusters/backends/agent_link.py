@@ -1,7 +1,7 @@
 """The connection to one fault agent: sends commands, receives answers, renews the heartbeat lease, and detects the agent's exit.
 
-The fault backend deals with nodes and faults; this module deals with processes, pipes and lines. The heartbeat process (`beats.py`) sits
-between the harness and the agent. Both run in a separate session, so Ctrl-C reaches only the harness, which can then heal in order.
+The fault backend deals with nodes and faults; this module deals with processes, pipes and lines. The heartbeat process (`heartbeat.py`)
+sits between the harness and the agent. Both run in a separate session, so Ctrl-C reaches only the harness, which can then heal in order.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ COMMAND_LIMIT_S = 20.0
 OPEN_LIMIT_S = 60.0  # the first command also waits for the agent's container or ssh login
 EXIT_LIMIT_S = 10.0
 LINE_LIMIT = 1 << 24
-HEARTBEAT_SCRIPT = Path(__file__).with_name("beats.py")
+HEARTBEAT_SCRIPT = Path(__file__).with_name("heartbeat.py")
 
 
 class AgentGone(Exception):

@@ -16,15 +16,17 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
-from splitbrain.harness.core.errors import LostError, Unsupported
-from splitbrain.harness.core.protocols.fault_backend import Evidence
-from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge_damaged_files
 from splitbrain.harness.clusters.backends.agent_link import AgentError
+from splitbrain.harness.clusters.backends.damaged_files import damaged_by, merge_damaged_files
 from splitbrain.harness.clusters.backends.link_selection import dependent_nodes
+from splitbrain.harness.core.errors import LostError, Unsupported
+from splitbrain.harness.core.protocols.cluster import AgentHost, Emit
+from splitbrain.harness.core.protocols.fault_backend import Evidence
+from splitbrain.harness.core.util.deadlines import scale_limit
 
-EFFECTS_NEEDING_VOLUME = frozenset({"disk:power", "disk:eio", "disk:full", "disk:slow"})  # effects that need a separate file system for each node
+EFFECTS_NEEDING_VOLUME = frozenset(
+    {"disk:power", "disk:eio", "disk:full", "disk:slow"}
+)  # effects that need a separate file system for each node
 # Why a node may exit under each effect. A power fault is included: if it fails halfway, nodes run on dead disks until the remount.
 EXIT_REASONS = {"power": "its disk is dead", "eio": "its disk is dead", "full": "its disk is full", "damage": "its files were damaged"}
 MAX_REMOUNT_ERRORS = 2
@@ -38,7 +40,7 @@ class DiskFaultBackend(Protocol):
     emit: Emit
 
     async def ask(self, do: str, **fields: Any) -> Evidence:
-        """Send a command to the agent. Raise `Refused` if it fails, and LostError if the agent is lost."""
+        """Send a command to the agent. Raise `AgentError` if it fails, and LostError if the agent is lost."""
         ...
 
     async def inject(self, effect: str, do: str, asked: dict[str, Any]) -> Evidence:
@@ -252,7 +254,8 @@ class DiskFaults:
         elif self._helix or len(affected) > max_damaged:
             before = f"{', '.join(sorted(self._damaged_nodes)) or 'no node'} so far"
             raise Unsupported(
-                f"{', '.join(sorted(nodes))}{who} besides {before} would be more than a minority ({max_damaged} of {len(names)}) with damaged "
+                f"{', '.join(sorted(nodes))}{who} besides {before} would be more than a minority ({max_damaged} of {len(names)}) "
+                "with damaged "
                 "files in this run, so a data loss could be the fault's own; target the same nodes, or use "
                 "majority_too = true (by hand: -p majority_too=true)"
             )

@@ -14,8 +14,8 @@ import secrets
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK, FleetLinks
-from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentLink, AgentError
 
 Pair = tuple[str, str]
 Answer = dict[str, Any]
@@ -46,7 +46,7 @@ class AgentFleet:
         self.gone.set()
 
     async def call(self, do: str, **fields: Any) -> Answer:
-        """Send a command and return the merged answer. Raise `Refused` or `AgentGone`, naming the host."""
+        """Send a command and return the merged answer. Raise `AgentError` or `AgentGone`, naming the host."""
         if do == "open":
             return await self._open(fields)
         if "pairs" in fields or (do == "undo" and (fields["token"] in self._partitions or self._degraded.holds(fields["token"]))):
@@ -135,7 +135,11 @@ class AgentFleet:
     async def _probe(self, pairs: Sequence[Pair], places: Mapping[str, Any], wait_s: float) -> set[Pair]:
         """Return the pairs between which datagrams arrive. All agents listen, then all send, then all report."""
         paths = {
-            (pair, a, b) for pair in pairs for a in _peer_addresses(places[pair[0]]) for b in _peer_addresses(places[pair[1]]) if (":" in a) == (":" in b)
+            (pair, a, b)
+            for pair in pairs
+            for a in _peer_addresses(places[pair[0]])
+            for b in _peer_addresses(places[pair[1]])
+            if (":" in a) == (":" in b)
         }
         if not paths:
             return set()

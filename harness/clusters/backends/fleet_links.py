@@ -1,7 +1,7 @@
 """Degraded links and connection resets between ssh hosts, which need the agents at both ends.
 
 A link is degraded at the sender and measured at the receiver, and a connection is reset from both sides. Each agent does its half
-(`host_trains.py`, `host_resets.py`), and this module coordinates them.
+(`host_bursts.py`, `host_resets.py`), and this module coordinates them.
 """
 
 from __future__ import annotations
@@ -172,7 +172,9 @@ class FleetLinks:
 
     async def _connectable_pairs(self, pairs: Sequence[Pair], places: Mapping[str, Any]) -> set[Pair]:
         """Return the pairs between which a new connection succeeds."""
-        shared = {node: [str(address) for network, address in place["addresses"] if network == PEER_NETWORK] for node, place in places.items()}
+        shared = {
+            node: [str(address) for network, address in place["addresses"] if network == PEER_NETWORK] for node, place in places.items()
+        }
         paths = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
         listeners = {b: {"addresses": shared[b]} for _, b, _, _ in paths}
         ports = {node: found["ports"] for node, found in (await self._call_each("door", listeners)).items()}

@@ -83,7 +83,7 @@ def _write(fd: int, data: bytes) -> None:
 
 
 def main() -> int:
-    """`beats.py -- AGENT ARGV...`: start the agent and relay between both."""
+    """`heartbeat.py -- AGENT ARGV...`: start the agent and relay between both."""
     with contextlib.suppress(OSError):
         os.nice(-5)  # on a busy machine a late heartbeat would end the faults
     # close_fds=False: the agent inherits the file descriptors that were deliberately passed to this process.

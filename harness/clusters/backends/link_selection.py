@@ -58,7 +58,10 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
         )
         raise Unsupported("; ".join(f"{node}: {why}" for node, why in skipped.items() if why) or nothing)
     return LinkSelection(
-        affected, {node: places[node] for node in sorted(ends)}, {node: why for node, why in skipped.items() if why}, _namespace_groups(places, ends)
+        affected,
+        {node: places[node] for node in sorted(ends)},
+        {node: why for node, why in skipped.items() if why},
+        _namespace_groups(places, ends),
     )
 
 

@@ -11,9 +11,9 @@ import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Any
 
-from splitbrain.harness.core.protocols.cluster import AgentHost
-from splitbrain.harness.core.errors import LostError
 from splitbrain.harness.clusters.backends.agent_link import AgentError
+from splitbrain.harness.core.errors import LostError
+from splitbrain.harness.core.protocols.cluster import AgentHost
 
 
 class OtherHarnesses:

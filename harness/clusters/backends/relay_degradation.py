@@ -143,4 +143,11 @@ class RelayDegradations:
             number += before
             report.append({"src": a, "dst": b, "before": before, "after": 0, "in_place": True})
         took_ms = round((time.monotonic() - start) * 1e3, 2)
-        return {"mechanism": RESET_MECHANISM, "in_place": True, "exercised": number > 0, "connections": number, "pairs": report, "took_ms": took_ms}
+        return {
+            "mechanism": RESET_MECHANISM,
+            "in_place": True,
+            "exercised": number > 0,
+            "connections": number,
+            "pairs": report,
+            "took_ms": took_ms,
+        }

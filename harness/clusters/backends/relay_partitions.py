@@ -11,9 +11,9 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from splitbrain.harness.clusters.backends.relay_degradation import RelayDegradations
 from splitbrain.harness.core.protocols.cluster import LinkController, Status
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
-from splitbrain.harness.clusters.backends.relay_degradation import RelayDegradations
 
 
 class _Partition(NamedTuple):

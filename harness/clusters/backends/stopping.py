@@ -12,8 +12,8 @@ import time
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.protocols.cluster import AgentHost
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 POLL_INTERVAL_S = 0.01
 STATE_UPDATE_TIMEOUT_S = 10.0  # how long a cluster may take to notice that a service has exited

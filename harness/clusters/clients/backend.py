@@ -1,7 +1,7 @@
 """A fault backend that adds client partitions to a cluster's own backend.
 
-Pairs that name clients go to the client relay (`side.py`), and everything else to the cluster's backend, so a fault need not know that the
-two use different mechanisms. If no fault of the run can isolate clients, they connect directly.
+Pairs that name clients go to the client relay (`relay_control.py`), and everything else to the cluster's backend, so a fault need not know
+that the two use different mechanisms. If no fault of the run can isolate clients, they connect directly.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.clusters.clients.redirect import redirect_connections, set_client_site
 from splitbrain.harness.clusters.backends.client_names import EFFECT, involves_clients
-from splitbrain.harness.clusters.clients.relay_control import ClientRelay, client_partition_mechanism
-from splitbrain.harness.core.protocols.cluster import Emit
-from splitbrain.harness.core.errors import SetupError, Unsupported
-from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, Mechanism, Pair
 from splitbrain.harness.clusters.backends.kills import merge_undo_evidence
+from splitbrain.harness.clusters.clients.redirect import redirect_connections, set_client_site
+from splitbrain.harness.clusters.clients.relay_control import ClientRelay, client_partition_mechanism
+from splitbrain.harness.core.errors import SetupError, Unsupported
+from splitbrain.harness.core.protocols.cluster import Emit
+from splitbrain.harness.core.protocols.fault_backend import Evidence, FaultPlane, Mechanism, Pair
 
 
 class ClientFaultBackend:
@@ -70,7 +70,9 @@ class ClientFaultBackend:
         if not clients:
             return await self._backend.cut(token, nodes)
         if self._relay is None:
-            raise Unsupported(client_partition_mechanism().why or "clients were not connected so that they can be cut off, since no fault had said so")
+            raise Unsupported(
+                client_partition_mechanism().why or "clients were not connected so that they can be cut off, since no fault had said so"
+            )
         if self._closing:
             raise Unsupported("the run is being healed, so no more faults are injected")
         begun = asyncio.Event()

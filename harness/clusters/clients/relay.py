@@ -7,7 +7,8 @@ retransmits after the heal.
 There is one listener for each combination of a node's port and the node that the clients belong to. The harness creates the listening
 sockets and passes them over a socket pair, so a client can connect at once.
 
-The relay runs as `python -I -m splitbrain.harness.clusters.clients.relay FD SILENCE_S` and, like the fault agent, reads JSON lines (`link.py`):
+The relay runs as `python -I -m splitbrain.harness.clusters.clients.relay FD SILENCE_S` and, like the fault agent, reads JSON lines
+(`agent_link.py`):
 
     {"id", "do": "cut", "pairs": all blocked pairs, "prove": the pairs to probe}
     {"id", "do": "counts"}

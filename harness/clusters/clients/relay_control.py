@@ -19,15 +19,15 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, clients_of, node_of_clients, is_client_group
+from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
+from splitbrain.harness.clusters.backends.client_names import ALL_CLIENTS, EFFECT, clients_of, is_client_group, node_of_clients
 from splitbrain.harness.clusters.clients.relay import BACKLOG
 from splitbrain.harness.clusters.clients.socket_filter import filter_unsupported_reason
-from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.errors import LostError
+from splitbrain.harness.core.protocols.cluster import Emit
 from splitbrain.harness.core.protocols.fault_backend import Evidence, Mechanism, Pair
-from splitbrain.harness.clusters.backends.agent_link import AgentGone, AgentLink, AgentError
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 MECHANISM_NAME = "relay of the run's own connections (socket filters)"
 SILENCE_S, MAX_SILENCE_S = 6.0, 18.0  # same as for the fault agent; the maximum applies on a busy machine
@@ -38,7 +38,9 @@ LAPSED_MESSAGE = "the harness was silent for too long, so the cut was ended earl
 def client_partition_mechanism() -> Mechanism:
     """Return the mechanism that isolates clients on this machine; it is the same for every cluster."""
     why = filter_unsupported_reason()
-    return Mechanism(EFFECT, "" if why else MECHANISM_NAME, not why, why, "use Linux 4.12 or newer, without a sandbox around it" if why else "")
+    return Mechanism(
+        EFFECT, "" if why else MECHANISM_NAME, not why, why, "use Linux 4.12 or newer, without a sandbox around it" if why else ""
+    )
 
 
 class _Partition(NamedTuple):
@@ -174,7 +176,8 @@ class ClientRelay:
                 raise LostError(f"{RELAY_LOST_MESSAGE}: {error}", "no client is cut off", "run again") from error
             took_ms = round((time.monotonic() - start) * 1e3, 2)
             pair_reports = [
-                {"src": a, "dst": b, "in_place": not _covers_any((a, b), proof["wrong"]), "proof": _proof_kind((a, b), proof)} for a, b in pairs
+                {"src": a, "dst": b, "in_place": not _covers_any((a, b), proof["wrong"]), "proof": _proof_kind((a, b), proof)}
+                for a, b in pairs
             ]
             leaks = [f"{pair['src']} still reach {pair['dst']}" for pair in pair_reports if not pair["in_place"]]
             evidence: Evidence = {"mechanism": MECHANISM_NAME, "in_place": not leaks, "pairs": pair_reports, "took_ms": took_ms}

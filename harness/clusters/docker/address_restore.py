@@ -103,7 +103,10 @@ class AddressRestorer:
                     attachment.network: self._network(attachment.network) for attachments in waiting.values() for attachment in attachments
                 }
                 # Lowest address first: each started container then fills a gap that would otherwise need a placeholder.
-                name = min(waiting, key=lambda each: sum(_count_free_below(attachment, networks[attachment.network]) for attachment in waiting[each]))
+                name = min(
+                    waiting,
+                    key=lambda each: sum(_count_free_below(attachment, networks[attachment.network]) for attachment in waiting[each]),
+                )
                 self._fill_lower_addresses(waiting.pop(name))
                 yield [name]
             if guests := [name for name, attachments in wanted.items() if not attachments]:

@@ -12,15 +12,15 @@ from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.aliases import Aliases, resolve_names, format_exclusions, format_name_list
-from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, ExcludedContainer
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import run_data
-from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine
 from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, find_shared_namespaces
 from splitbrain.harness.clusters.docker.states import ContainerState, classify_container
+from splitbrain.harness.core.aliases import Aliases, format_exclusions, format_name_list, resolve_names
 from splitbrain.harness.core.errors import SetupError, UsageError
+from splitbrain.harness.core.protocols.cluster import Attach, ClusterSpec, ExcludedContainer
 from splitbrain.harness.core.protocols.target import Node
 
 PROJECT, SERVICE, NUMBER, ONEOFF = (f"com.docker.compose.{name}" for name in ("project", "service", "container-number", "oneoff"))
@@ -223,7 +223,10 @@ def _number_nodes(containers: Containers) -> list[Node]:
 
 
 def _as_nodes(containers: Containers) -> list[Node]:
-    return [Node(f"n{i + 1}", i, _labels(each).get(SERVICE, "node"), _name(each), _container_names(each).also) for i, each in enumerate(containers)]
+    return [
+        Node(f"n{i + 1}", i, _labels(each).get(SERVICE, "node"), _name(each), _container_names(each).also)
+        for i, each in enumerate(containers)
+    ]
 
 
 def _container_names(container: dict[str, Any]) -> Aliases:

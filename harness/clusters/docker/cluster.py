@@ -1,4 +1,4 @@
-"""The Docker cluster: containers created from a target's recipe (`made.py`), or existing ones that a run attaches to (`attach.py`).
+"""The Docker cluster: containers created from a target's recipe (`created.py`), or existing ones that a run attaches to (`attach.py`).
 
 It gives targets and the fault backend what Docker knows: pids, addresses, bridges and exits. The SDK's calls block, so they run in threads.
 The fault agent runs in a helper container (`helper.py`).
@@ -12,33 +12,43 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.aliases import format_exclusions
-from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, ExcludedContainer, LinkController, NodeLocation, Say, Status
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.commands import run_cancellable
 from splitbrain.harness.clusters.docker import damage as docker_damage
 from splitbrain.harness.clusters.docker import folders as docker_folders
 from splitbrain.harness.clusters.docker import images, leftovers, run_data
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
-from splitbrain.harness.clusters.docker.non_members import find_non_members, detect_members
 from splitbrain.harness.clusters.docker.attach import attach_to
-from splitbrain.harness.clusters.docker.proxy_backends import find_backends
-from splitbrain.harness.clusters.docker.shared_namespaces import SharedNamespaces, NodeSharedNamespaces
+from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
 from splitbrain.harness.clusters.docker.endpoints import ADDRESS, Endpoints
-from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
 from splitbrain.harness.clusters.docker.engine import RUN, Engine, run_labels
+from splitbrain.harness.clusters.docker.exits import OtherRuns, classify_exit
 from splitbrain.harness.clusters.docker.helper import agent_argv, remove_abandoned
 from splitbrain.harness.clusters.docker.lasting_changes import Baseline
-from splitbrain.harness.clusters.docker.created import CreatedContainers, remove_run
 from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.clusters.docker.non_members import detect_members, find_non_members
+from splitbrain.harness.clusters.docker.proxy_backends import find_backends
 from splitbrain.harness.clusters.docker.restart_risks import ENDING_EFFECTS
-from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
+from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
+from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
+from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.cluster import (
+    EMPTY_ENV,
+    ClusterSpec,
+    Completed,
+    Diagnosis,
+    ExcludedContainer,
+    LinkController,
+    NodeLocation,
+    Say,
+    Status,
+)
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.clusters.backends.agent import AgentPlane
-from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.protocols.target import Node, Service, Target, list_secrets
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 T = TypeVar("T")
 THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
@@ -118,7 +128,9 @@ class DockerCluster:
             for warning in self._baseline.list_warnings() if self.spec.needs & ENDING_EFFECTS else ():
                 self.spec.emit("warning", {"says": warning})
             if run_data.cleanup_label(self.spec.target, self.run_id, self.spec.keep_data):
-                self.spec.say(f"the names of all data that clients write contain {run_data.data_prefix(self.run_id)}; it is removed at the end")
+                self.spec.say(
+                    f"the names of all data that clients write contain {run_data.data_prefix(self.run_id)}; it is removed at the end"
+                )
             self.spec.emit("left-out", {"containers": [{"name": each.name, "why": each.why} for each in self.left_out]})
             if self.left_out:
                 self.spec.say(f"no fault reaches {format_exclusions((each.name, each.why) for each in self.left_out)}")
@@ -231,7 +243,9 @@ class DockerCluster:
         """Return who else uses the folders that attached containers write to. Created containers share none."""
         if not self.spec.attach:
             return {}
-        return await self._in_thread(docker_folders.describe_folders, self._connected_engine, {name: self._node(name).label for name in nodes})
+        return await self._in_thread(
+            docker_folders.describe_folders, self._connected_engine, {name: self._node(name).label for name in nodes}
+        )
 
     async def note_damage(self, files: Mapping[str, Sequence[str]]) -> None:
         """Record damage for `splitbrain heal`, because damage to existing containers outlasts the run."""
@@ -239,7 +253,10 @@ class DockerCluster:
             by_container = {self._node(name).label: names for name, names in files.items()}
             with contextlib.suppress(LostError, SetupError):  # the fault's evidence lists the damage too
                 await self._in_thread(
-                    docker_damage.record_damage, self._connected_engine, run_labels(self.run_id, self.spec.owner_pid, "damage"), by_container
+                    docker_damage.record_damage,
+                    self._connected_engine,
+                    run_labels(self.run_id, self.spec.owner_pid, "damage"),
+                    by_container,
                 )
 
     @property
@@ -316,7 +333,9 @@ class DockerCluster:
         for task in self._tasks:
             task.cancel()
         await self.plane.close()
-        await asyncio.to_thread(wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S))  # an abandoned step may still create things
+        await asyncio.to_thread(
+            wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S)
+        )  # an abandoned step may still create things
         try:
             if self._engine is not None:
                 self._engine.error_class, self._engine.leftovers_note = (
@@ -512,7 +531,9 @@ class DockerCluster:
 
     def _on_exit(self, node: str, code: int, last: str) -> None:
         """Classify and report an exit that the run did not request. Called in the events thread."""
-        end = classify_exit(self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports))
+        end = classify_exit(
+            self._connected_engine, self._other_runs, self._node(node), code, last, self.apart, bool(self.spec.target.ports)
+        )
         self.finished |= {node} if end.finished else set()
         self._emit_threadsafe(end.kind, {"node": node, "code": code, "says": end.says})
 

@@ -77,7 +77,9 @@ def _from_environment(env: Mapping[str, str], folder: Path) -> Endpoint:
     certificates = Path(env.get("DOCKER_CERT_PATH") or folder)
     ca, cert, key = (str(certificates / f"{each}.pem") for each in ("ca", "cert", "key"))
     if not os.path.isfile(ca):
-        raise SetupError(f"DOCKER_TLS… requires TLS, but there is no {ca}", NOTHING_STARTED, "set DOCKER_CERT_PATH to the certificates' folder")
+        raise SetupError(
+            f"DOCKER_TLS… requires TLS, but there is no {ca}", NOTHING_STARTED, "set DOCKER_CERT_PATH to the certificates' folder"
+        )
     has_client_cert = os.path.isfile(cert) and os.path.isfile(key)
     return Endpoint(url, Tls(ca, cert if has_client_cert else "", key if has_client_cert else "", verify))
 

@@ -16,7 +16,6 @@ from typing import Any
 from docker.errors import APIError
 from docker.types import IPAMConfig, IPAMPool
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker import record as docker_record
 from splitbrain.harness.clusters.docker import volumes as docker_volumes
 from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine, format_api_error, run_labels
@@ -25,6 +24,7 @@ from splitbrain.harness.clusters.docker.images import CONF, DATA
 from splitbrain.harness.clusters.volumes import DATA_FOLDER
 from splitbrain.harness.core.errors import LostError, SetupError
 from splitbrain.harness.core.protocols.target import Node, Service
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 SUBNETS = 512
 MAX_SUBNET_ATTEMPTS = 24

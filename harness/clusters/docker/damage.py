@@ -10,8 +10,8 @@ import json
 import secrets
 from collections.abc import Iterable, Mapping, Sequence
 
-from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files, merge_damaged_files
+from splitbrain.harness.clusters.docker.engine import LABEL, RUN, Engine
 
 DAMAGED_FILES_LABEL = f"{LABEL}.damaged"
 MAX_RECORDED_FILES = 200  # per container
@@ -19,7 +19,10 @@ MAX_RECORDED_FILES = 200  # per container
 
 def record_damage(engine: Engine, labels: Mapping[str, str], files: Mapping[str, Sequence[str]]) -> None:
     """Record these files, given as container -> file names."""
-    short = {name: [*each[:MAX_RECORDED_FILES], *([f"{len(each) - MAX_RECORDED_FILES} more"] if len(each) > MAX_RECORDED_FILES else [])] for name, each in files.items()}
+    short = {
+        name: [*each[:MAX_RECORDED_FILES], *([f"{len(each) - MAX_RECORDED_FILES} more"] if len(each) > MAX_RECORDED_FILES else [])]
+        for name, each in files.items()
+    }
     with engine.translate_errors("recording the damage"):
         volume = f"sb-{labels[RUN]}-damage-{secrets.token_hex(3)}"
         engine.api.create_volume(volume, labels={**labels, DAMAGED_FILES_LABEL: json.dumps(short)})

@@ -19,13 +19,13 @@ from typing import Any, NamedTuple
 
 from docker.errors import APIError
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.engine import Engine, run_labels
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container
 from splitbrain.harness.clusters.docker.images import FORWARD
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 CONNECT_TIMEOUT_S, LISTEN_TIMEOUT_S = 0.7, 5.0
 FORWARDER_TIMEOUT_S = 30.0
@@ -114,7 +114,9 @@ class Endpoints:
         self._lock = threading.Lock()
         self.routes: dict[tuple[str, int], Route] = {}
 
-    async def choose(self, seen: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True) -> None:
+    async def choose(
+        self, seen: Mapping[str, ContainerSnapshot], ports: Sequence[int] | Mapping[str, Sequence[int]], patient: bool = True
+    ) -> None:
         """Find a route to each port of each node. If `patient`, wait for services that are starting; otherwise a refusal is final."""
         wanted = [(node, port) for node in seen for port in (ports[node] if isinstance(ports, Mapping) else ports)]
         probes = (self._probe(seen[node].address, seen[node].published.get(port), port, patient) for node, port in wanted)

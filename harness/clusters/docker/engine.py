@@ -1,6 +1,6 @@
 """The connection to the Docker Engine, the translation of its errors into messages, and the labels that mark a run's objects.
 
-`context.py` chooses the Engine, and `road.py` reaches a remote one. The labels identify a run's owner process by pid and start time (from
+`context.py` chooses the Engine, and `tunnel.py` reaches a remote one. The labels identify a run's owner process by pid and start time (from
 /proc, or else `ps`), because pids are reused.
 """
 
@@ -19,10 +19,10 @@ import requests
 import urllib3
 from docker.errors import APIError, DockerException, NotFound
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.context import find_engine_endpoint
 from splitbrain.harness.clusters.docker.tunnel import EngineTunnel, SinglePoolAdapter
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 LABEL = "splitbrain"
 RUN, ROLE, OWNER, STARTED, HOST, ATTACHED = (
@@ -35,8 +35,8 @@ MAX_CONNECTIONS = 64
 class Engine:
     """A connection to the Docker Engine.
 
-    `lost_is` is the exception class raised when a call fails: SetupError before a run, LostError during it. `left` is what the message then
-    says about leftovers.
+    `error_class` is the exception class raised when a call fails: SetupError before a run, LostError during it. `leftovers_note` is what
+    the message then says about leftovers.
     """
 
     _timeout_s = TIMEOUT_S

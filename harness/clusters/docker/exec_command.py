@@ -13,10 +13,10 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.cluster import Completed
-from splitbrain.harness.clusters.commands import EXIT_TIMEOUT_S, POLL_INTERVAL_S, MAX_OUTPUT_BYTES, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
+from splitbrain.harness.clusters.commands import EXIT_TIMEOUT_S, MAX_OUTPUT_BYTES, POLL_INTERVAL_S, TIMEOUT_EXIT_CODE, wrap_kill_on_eof
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import STDERR, FrameParser
+from splitbrain.harness.core.protocols.cluster import Completed
 
 CHUNK = 1 << 16
 MAX_QUIET_POLLS = 10  # polls without output after the command has exited

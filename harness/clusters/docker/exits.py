@@ -14,10 +14,10 @@ from typing import NamedTuple
 import requests
 from docker.errors import APIError
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.states import classify_container
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 STATE_UPDATE_TIMEOUT_S, POLL_INTERVAL_S = 2.0, 0.05
 

@@ -26,7 +26,9 @@ NON_DATA_PATH = re.compile(  # folders for other things than data
     r"|code|workspaces?|repos?|backups?|plugins?|[^/]*tests?|test[-_]?data|fixtures?|seeds?|samples?|examples?|datasets?|migrations?"
     r"|docker-entrypoint-initdb\.d)(/.*)?"
 )
-DATA_PATH = re.compile(r".*/(([^/]+[-_.])?(data|db|datadir|dbdata|pgdata)\d*|var/lib/[^/]+|bitnami|storage|store|state|wal|raft|journal)(/.*)?")
+DATA_PATH = re.compile(
+    r".*/(([^/]+[-_.])?(data|db|datadir|dbdata|pgdata)\d*|var/lib/[^/]+|bitnami|storage|store|state|wal|raft|journal)(/.*)?"
+)
 HOST_SYSTEM_PATH = re.compile(  # system folders of a host, home folders, and folders that contain them
     r"/((usr|s?bin|lib\d*|boot|dev|proc|sys|run|etc|var/run|var/log|var/spool)(/.*)?|var|var/lib|opt|srv|mnt|media|tmp|root"
     r"|(home|Users)(/[^/]+)?)?"
@@ -131,9 +133,9 @@ class _Containers:
             return "which is not a usual place for data"
         if not self._is_host_folder(mount):
             return ""
-        if any(HOST_SYSTEM_PATH.fullmatch(host_path) or _is_under(host_path, self._docker_root) for host_path in mount["at"]) or self._is_whole_host(
-            mount
-        ):
+        if any(
+            HOST_SYSTEM_PATH.fullmatch(host_path) or _is_under(host_path, self._docker_root) for host_path in mount["at"]
+        ) or self._is_whole_host(mount):
             return "which is a system or home folder of the host"
         if project and any(_is_under(project, host_path) for host_path in mount["at"]):
             return "which holds the whole project"

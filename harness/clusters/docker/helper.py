@@ -20,9 +20,9 @@ import requests
 from docker.errors import APIError, NotFound
 from docker.utils import version_gte
 
-from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 from splitbrain.harness.clusters.docker.engine import LABEL, ROLE, Engine, is_owner_alive
 from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
+from splitbrain.harness.core.util.deadlines import Deadline, scale_limit
 
 CAPABILITIES = ("NET_ADMIN", "NET_RAW", "SYS_PTRACE", "DAC_OVERRIDE", "KILL", "SYS_ADMIN", "SYS_NICE", "SETUID", "SETGID")
 CGROUPS = "/sys/fs/cgroup:/host/cgroup:rw"  # by default a container sees only its own groups, read-only

@@ -24,10 +24,10 @@ import requests
 from docker.errors import APIError, DockerException
 from docker.utils import parse_repository_tag
 
-from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.clusters.docker.engine import Engine, format_api_error, run_labels
 from splitbrain.harness.clusters.recipes import cache_root, python_packages, recipe_hash, wheel_programs
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.target import Recipe, Target
 
 BASE = "debian:bookworm-slim"

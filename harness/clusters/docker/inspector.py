@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from docker.errors import APIError
 
-from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, read_addresses
+from splitbrain.harness.clusters.docker.engine import Engine
 
 NOT_RUNNING_STATUS = 409  # the Engine's HTTP status for `top` on a container that is not running
 

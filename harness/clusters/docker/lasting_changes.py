@@ -13,10 +13,9 @@ from pathlib import Path
 
 from docker.errors import NotFound
 
-from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.clusters.docker.address_restore import describe_address_change, read_addresses
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import read_listening_ports
-from splitbrain.harness.clusters.docker.address_restore import read_addresses, describe_address_change
 from splitbrain.harness.clusters.docker.restart_risks import (
     Inspected,
     assess_restart,
@@ -26,8 +25,9 @@ from splitbrain.harness.clusters.docker.restart_risks import (
     suggest_repair,
 )
 from splitbrain.harness.core.errors import Unsupported
-from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.protocols.target import Node
+from splitbrain.harness.core.util.deadlines import Deadline
+from splitbrain.harness.core.util.log_tail import quote_log
 
 LISTEN_TIMEOUT_S, POLL_INTERVAL_S = 20.0, 0.5
 

@@ -1,6 +1,6 @@
 """Lets `splitbrain heal` remove a killed run's data from an attached system.
 
-After a kill -9, only a label on the run's record volume (see `written.py`) says which target can remove that data.
+After a kill -9, only a label on the run's record volume (see `run_data.py`) says which target can remove that data.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from typing import Any
 
 from docker.errors import NotFound
 
-from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, find_listening
 from splitbrain.harness.clusters.docker.engine import RUN, Engine
 from splitbrain.harness.clusters.docker.project import open_project
 from splitbrain.harness.clusters.docker.run_data import WROTE_LABEL, data_prefix, remove_run_data
-from splitbrain.harness.clusters.detection import adopt_instance_options, find_listening, detect_instances
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.target_loading import load_target_class, read_target_options
 from splitbrain.harness.core.util.formatting import format_count
 

@@ -17,23 +17,25 @@ from typing import Any
 
 from docker.errors import NotFound
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 from splitbrain.harness.clusters.docker import record as docker_record
+from splitbrain.harness.clusters.docker.created import remove_run
 from splitbrain.harness.clusters.docker.damage import describe_damage
-from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, run_labels, is_owner_alive
+from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.helper import run_once
 from splitbrain.harness.clusters.docker.images import AGENT, BASE, helper_tag
-from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
 from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.clusters.docker.created import remove_run
+from splitbrain.harness.clusters.docker.leftover_data import remove_leftover_data
 from splitbrain.harness.clusters.docker.volumes import find_helper_image
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.formatting import format_count
 
 HEALING_ROLES = ("helper", "once", "holds")  # roles of the containers in which a dead run heals itself
 HEALING_LIMIT_S, QUIET_S, MAX_HEAL_ROUNDS = 20.0, 1.0, 3
-LIST_TABLES_SCRIPT = "import json, subprocess; print(subprocess.run(['nft', '-j', 'list', 'tables'], capture_output=True, text=True).stdout)"
+LIST_TABLES_SCRIPT = (
+    "import json, subprocess; print(subprocess.run(['nft', '-j', 'list', 'tables'], capture_output=True, text=True).stdout)"
+)
 
 
 def heal(everyone: bool, say: Say, only: str = "") -> tuple[int, int]:
@@ -104,7 +106,9 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
             for message in notes:
                 say(f"docker: {message}")
         if gone or started:
-            counts = [format_count(started, "container") + " started"] * bool(started) + [format_count(gone, "thing") + " removed"] * bool(gone)
+            counts = [format_count(started, "container") + " started"] * bool(started) + [format_count(gone, "thing") + " removed"] * bool(
+                gone
+            )
             say(f"docker, run {run}: {', '.join(counts)}")
         if damaged := describe_damage(runs.get(run, ())):
             say(f"docker, run {run}: healed, but {damaged}")

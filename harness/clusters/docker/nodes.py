@@ -14,17 +14,17 @@ from pathlib import Path
 
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.protocols.cluster import Completed
-from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
-from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, AddressRestorer, describe_address_change
-from splitbrain.harness.clusters.docker.images import helper_tag
-from splitbrain.harness.clusters.docker.exec_command import exec_in_container
-from splitbrain.harness.clusters.docker.inspector import Inspector, ContainerSnapshot
+from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, NetworkAddresses, describe_address_change
 from splitbrain.harness.clusters.docker.created import CreatedContainers, make_tar, read_first_file
+from splitbrain.harness.clusters.docker.engine import Engine, format_api_error
+from splitbrain.harness.clusters.docker.exec_command import exec_in_container
+from splitbrain.harness.clusters.docker.images import helper_tag
+from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot, Inspector
 from splitbrain.harness.clusters.docker.watch import EventWatcher, ServiceLog
 from splitbrain.harness.core.errors import LostError, SetupError
+from splitbrain.harness.core.protocols.cluster import Completed
 from splitbrain.harness.core.protocols.target import Node, Service
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 KILL_TIMEOUT_S, LAST_OUTPUT_TIMEOUT_S, POLL_INTERVAL_S, STATE_UPDATE_TIMEOUT_S = 12, 1.0, 0.02, 2.0
 REMOVED = "its container was removed from outside the run"
@@ -125,7 +125,9 @@ class NodeContainers:
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
         """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
-        wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(by_name, ())  # created ones have fixed addresses, and running ones keep theirs
+        wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(
+            by_name, ()
+        )  # created ones have fixed addresses, and running ones keep theirs
         if self._created is None:
             wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
         with self._engine.translate_errors("starting containers"):

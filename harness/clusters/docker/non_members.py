@@ -13,20 +13,31 @@ from datetime import datetime
 
 import msgspec
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.core.protocols.cluster import Say
+from splitbrain.harness.clusters.detection import (
+    adopt_instance_options,
+    can_detect,
+    describe_undetected,
+    detect_instances,
+    instance_for_node,
+)
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.inspector import ContainerSnapshot
-from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances, describe_undetected, can_detect
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.target import Node, Target
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 MAX_STARTUP_WAIT_S, POLL_INTERVAL_S = 60.0, 0.5
 
 
 async def find_non_members(
-    endpoints: Endpoints, seen: Mapping[str, ContainerSnapshot], called: Callable[[str], str], ports: Sequence[int], limit_s: float, say: Say
+    endpoints: Endpoints,
+    seen: Mapping[str, ContainerSnapshot],
+    called: Callable[[str], str],
+    ports: Sequence[int],
+    limit_s: float,
+    say: Say,
 ) -> dict[str, str]:
     """Return node -> why no client connects to it. Return {} if no node listens at all, which a later step reports as an error."""
 

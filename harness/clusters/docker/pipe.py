@@ -20,13 +20,13 @@ import threading
 import requests
 from docker.errors import APIError, NotFound
 
-from splitbrain.harness.core.util.deadlines import scale_limit
-from splitbrain.harness.clusters.docker.engine import RUN, Engine, format_api_error, run_labels, is_owner_alive
+from splitbrain.harness.clusters.docker.engine import RUN, Engine, format_api_error, is_owner_alive, run_labels
 from splitbrain.harness.clusters.docker.helper import FrameParser, attach_stdio, create_helper, remove_container, run_once
 from splitbrain.harness.clusters.docker.images import AGENT
 from splitbrain.harness.clusters.docker.record import restore_containers
 from splitbrain.harness.clusters.docker.volumes import find_helper_image
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 CHUNK = 1 << 16
 EXIT_TIMEOUT_S = 10

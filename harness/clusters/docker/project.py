@@ -15,15 +15,15 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.protocols.cluster import Attach, ExcludedContainer
-from splitbrain.harness.clusters.docker.attach import select_containers, find_nodes
+from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.detection import adopt_instance_options, detect_instances, instance_for_node
+from splitbrain.harness.clusters.docker.attach import find_nodes, select_containers
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.facts import inspect_containers
 from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.clusters.client_site import ClientSite
-from splitbrain.harness.clusters.detection import adopt_instance_options, instance_for_node, detect_instances
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Attach, ExcludedContainer
 from splitbrain.harness.core.protocols.containers import Container, Instance
 from splitbrain.harness.core.protocols.target import Node, Target
 

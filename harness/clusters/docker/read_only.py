@@ -12,12 +12,12 @@ import secrets
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any
 
-from splitbrain.harness.core.protocols.cluster import Attach
+from splitbrain.harness.clusters.client_site import ClientSite
 from splitbrain.harness.clusters.docker.attach import find_nodes
 from splitbrain.harness.clusters.docker.endpoints import Endpoints
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.inspector import Inspector
-from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.core.protocols.cluster import Attach
 from splitbrain.harness.core.protocols.target import Node
 
 

@@ -22,8 +22,8 @@ from typing import Any, NamedTuple
 import requests
 from docker.errors import APIError, NotFound
 
+from splitbrain.harness.clusters.docker.address_restore import AddressRestorer, NetworkAddresses, describe_address_change, read_addresses
 from splitbrain.harness.clusters.docker.engine import ATTACHED, LABEL, ROLE, RUN, Engine, format_api_error, run_labels
-from splitbrain.harness.clusters.docker.address_restore import NetworkAddresses, AddressRestorer, read_addresses, describe_address_change
 from splitbrain.harness.clusters.docker.restart_risks import describe_moved_ports, explain_failing_start, read_host_ports, suggest_repair
 
 RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABEL}.ports"
@@ -63,7 +63,10 @@ def read_record(labels: Mapping[str, str]) -> dict[str, RecordedContainer]:
     return {
         name: RecordedContainer(
             ident,
-            tuple(NetworkAddresses(network, network_name, tuple(addresses), tuple(fixed)) for network, network_name, addresses, fixed in attachments),
+            tuple(
+                NetworkAddresses(network, network_name, tuple(addresses), tuple(fixed))
+                for network, network_name, addresses, fixed in attachments
+            ),
         )
         for name, (ident, attachments) in json.loads(labels[CONTAINERS_LABEL]).items()
     }

@@ -13,10 +13,10 @@ from pathlib import Path
 from sys import modules
 from typing import Any
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.engine import LABEL
 from splitbrain.harness.core.node_roles import make_target_site
 from splitbrain.harness.core.protocols.target import Target, get_declared_options
+from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.core.util.user_code import call_hook
 
 WROTE_LABEL = f"{LABEL}.wrote"
@@ -50,7 +50,9 @@ async def remove_run_data(target: Target, there: Any, run_id: str) -> tuple[int,
     site, deadline = make_target_site(there), time.monotonic() + scale_limit(REMOVE_TIMEOUT_S)
     while True:
         try:
-            return await asyncio.wait_for(call_hook(target.tidy, site, data_prefix(run_id)), max(RETRY_INTERVAL_S, deadline - time.monotonic())), ""
+            return await asyncio.wait_for(
+                call_hook(target.tidy, site, data_prefix(run_id)), max(RETRY_INTERVAL_S, deadline - time.monotonic())
+            ), ""
         except Exception as error:  # the target's code may fail in any way
             if time.monotonic() > deadline:
                 return 0, f"what the run wrote ({data_prefix(run_id)}…) may still be there: {str(error) or type(error).__name__}"

@@ -19,7 +19,10 @@ from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 ROLE_DISKS = "disks"
 MOUNT_OPTIONS = "commit=300,noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
 DISKS_FOLDER = "/disks"
-LOOP_DEVICE_ACCESS: dict[str, Any] = {"binds": ["/dev:/dev"], "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"]}  # loop devices and their control
+LOOP_DEVICE_ACCESS: dict[str, Any] = {
+    "binds": ["/dev:/dev"],
+    "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"],
+}  # loop devices and their control
 UNAVAILABLE_WHEN_ATTACHED = {
     "works": False,
     "attached": True,

@@ -20,10 +20,10 @@ import requests
 import urllib3
 from docker.errors import DockerException
 
-from splitbrain.harness.core.util.deadlines import scale_limit
 from splitbrain.harness.clusters.docker.engine import Engine
 from splitbrain.harness.clusters.docker.helper import FrameParser
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.util.deadlines import scale_limit
 
 RETRY_S = 0.5
 CHUNK = 1 << 16

@@ -1,4 +1,4 @@
-"""The local cluster: each node is a process in its own network namespace, and all are inside one sandbox (`bubble.py`).
+"""The local cluster: each node is a process in its own network namespace, and all are inside one sandbox (`sandbox.py`).
 
 This is the default cluster. It gives real processes, sockets and faults on any Linux machine, without root or Docker, and its nodes,
 networks and mounts always end with the run.
@@ -23,22 +23,31 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, ClassVar
 
-from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
-from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, LinkController, NodeLocation, Say, Status
 from splitbrain.harness.clusters import volumes
+from splitbrain.harness.clusters.backends.agent import AgentPlane
+from splitbrain.harness.clusters.backends.client_names import EFFECT as CLIENTS
+from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
-from splitbrain.harness.clusters.commands import run_local_command, run_cancellable
+from splitbrain.harness.clusters.commands import run_cancellable, run_local_command
 from splitbrain.harness.clusters.local import sandbox
 from splitbrain.harness.clusters.local.leftovers import OWNER_ENV_VAR, diagnose, kill_leftovers, process_identity
 from splitbrain.harness.clusters.local.links import RelayLinks
 from splitbrain.harness.clusters.local.net import NETWORK, node_address
-from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
+from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.clusters.recipes import local_programs, python_packages
 from splitbrain.harness.clusters.service_process import ServiceProcess, enter_netns
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.cluster import (
+    EMPTY_ENV,
+    ClusterSpec,
+    Completed,
+    Diagnosis,
+    LinkController,
+    NodeLocation,
+    Say,
+    Status,
+)
 from splitbrain.harness.core.protocols.fault_backend import Mechanism
-from splitbrain.harness.clusters.backends.agent import AgentPlane
-from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.core.protocols.target import Node, Recipe, Service, Target
 
 BRIDGE, NET = "splitbrain0", "splitbrain"

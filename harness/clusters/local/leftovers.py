@@ -13,8 +13,8 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 
-from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 from splitbrain.harness.clusters.callers import NODE_ENV_VAR, RUN_ENV_VAR
+from splitbrain.harness.core.protocols.cluster import Diagnosis, Say
 
 OWNER_ENV_VAR = "SPLITBRAIN_OWNER"
 AGENT_PATHS = (b"nemeses/agent", b"splitbrain/agent")  # in an agent's command line: when run locally, and in a helper container

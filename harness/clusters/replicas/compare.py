@@ -14,8 +14,14 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.clusters.client_site import ClientSite
+from splitbrain.harness.clusters.replicas.differences import (
+    Difference,
+    find_differences,
+    format_missing_elements,
+    format_short_json,
+    snapshot_replicas,
+)
 from splitbrain.harness.core.errors import EXIT_INVALID, EXIT_UNKNOWN, EXIT_VALID
-from splitbrain.harness.clusters.replicas.differences import Difference, find_differences, format_missing_elements, snapshot_replicas, format_short_json
 from splitbrain.harness.core.protocols.target import Target
 
 CONFIRM_DELAY_S, POLL_INTERVAL_S = 0.1, 0.5

@@ -18,8 +18,16 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.clusters.replicas.differences import (
+    Difference,
+    Dump,
+    Entry,
+    ReplicaSnapshot,
+    find_differences,
+    format_difference,
+    snapshot_replicas,
+)
 from splitbrain.harness.core.op import FAIL, INVOKE, Op
-from splitbrain.harness.clusters.replicas.differences import Difference, Dump, Entry, ReplicaSnapshot, format_difference, find_differences, snapshot_replicas
 from splitbrain.harness.core.protocols.target import Access, Target
 
 POLL_INTERVAL_S, DIVERGED_POLL_INTERVAL_S = 1.0, 0.25
@@ -142,7 +150,9 @@ class Convergence:
                 await self._compare()
             apart = self.waited_for or (self.current_heal is not None and self.current_heal.equal_after_s is None)
             every_s = POLL_INTERVAL_S if not apart else CONFIRM_DELAY_S if self.compared == 1 else DIVERGED_POLL_INTERVAL_S
-            rest = min(WAIT_FACTOR, self.compared) if apart and not self.result.silent else WAIT_FACTOR  # short waits at first, then longer ones
+            rest = (
+                min(WAIT_FACTOR, self.compared) if apart and not self.result.silent else WAIT_FACTOR
+            )  # short waits at first, then longer ones
             try:
                 await asyncio.wait_for(self.healed_event.wait(), max(every_s, rest * (self.now() - begun) / 1e9))
             except TimeoutError:
@@ -215,8 +225,12 @@ def format_convergence(told: Mapping[str, Any], judged: bool = False) -> list[st
         lines.append(f"replicas: all equal at the end; {worst}")
     if (count := len(told["heals"])) > MAX_HEALS_SHOWN:
         lines.append(f"  the last {MAX_HEALS_SHOWN} of {count} heals:")
-    lines += [f"  healed at {heal['at_s']:.1f} s: {_describe_heal(heal, heal is told['heals'][-1])}" for heal in told["heals"][-MAX_HEALS_SHOWN:]]
-    return lines + [f"  {node} {'was left out' if why == TOO_LARGE_REASON else 'did not answer'}: {why}" for node, why in told["silent"].items()]
+    lines += [
+        f"  healed at {heal['at_s']:.1f} s: {_describe_heal(heal, heal is told['heals'][-1])}" for heal in told["heals"][-MAX_HEALS_SHOWN:]
+    ]
+    return lines + [
+        f"  {node} {'was left out' if why == TOO_LARGE_REASON else 'did not answer'}: {why}" for node, why in told["silent"].items()
+    ]
 
 
 def _describe_heal(heal: Mapping[str, Any], last: bool) -> str:

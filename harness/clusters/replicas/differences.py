@@ -22,9 +22,9 @@ from typing import Any, NamedTuple, TypeVar
 
 import msgspec
 
-from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
-from splitbrain.harness.core.errors import summarize_error
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.core.errors import summarize_error
+from splitbrain.harness.core.protocols.capabilities import Replica, client_of, is_blocking, missing
 from splitbrain.harness.core.protocols.target import Access, Node, Target
 
 T = TypeVar("T")
@@ -59,7 +59,9 @@ class Difference(msgspec.Struct, omit_defaults=True):
         """Return the difference restricted to these entries, or None if nothing is left."""
         if not self.lacks:
             return self if self.entries <= entries else None
-        lacks = {node: [each for each in absent if (self.key, _canonical_json(each).decode()) in entries] for node, absent in self.lacks.items()}
+        lacks = {
+            node: [each for each in absent if (self.key, _canonical_json(each).decode()) in entries] for node, absent in self.lacks.items()
+        }
         lacks = {node: absent for node, absent in lacks.items() if absent}
         return Difference(self.key, lacks=lacks, behind={node: len(lacks.get(node, ())) for node in self.behind}) if lacks else None
 
@@ -191,7 +193,9 @@ def format_difference(one: Difference) -> str:
 
 def format_missing_elements(one: Difference, node: str) -> str:
     """Describe the elements that a node's list lacks, listing the first few."""
-    shown = ", ".join(map(format_short_json, one.lacks[node][:MAX_LISTED_ELEMENTS])) + (", …" if one.behind[node] > MAX_LISTED_ELEMENTS else "")
+    shown = ", ".join(map(format_short_json, one.lacks[node][:MAX_LISTED_ELEMENTS])) + (
+        ", …" if one.behind[node] > MAX_LISTED_ELEMENTS else ""
+    )
     return f"lacks {one.behind[node]} ({shown})"
 
 

@@ -11,9 +11,9 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
-from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.clusters.recipes import local_programs, python_packages, recipe_hash
 from splitbrain.harness.core.errors import SetupError
+from splitbrain.harness.core.protocols.cluster import Say
 from splitbrain.harness.core.protocols.target import Recipe, Target
 
 NO_FILES: Mapping[str, Path] = MappingProxyType({})

@@ -1,7 +1,7 @@
 """The ssh cluster: one node on each host, in the order given, with a fault agent that runs as root. Nothing is installed or left behind.
 
 This tests systems on machines and VMs with their own kernels, disks and networks. `host.py` controls one machine, a supervisor process
-there (`keeper.py`) runs its service, and `fleet.py` drives the agents.
+there (`supervisor.py`) runs its service, and `fleet.py` drives the agents.
 
 Cleanup does not depend on the controller. Everything that a run starts on a host is tied to an ssh connection: if the harness is killed or
 the network fails, each host kills its service, heals its faults and removes the run's directory on its own. For the same reason a cluster
@@ -22,24 +22,33 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Any, ClassVar, TypeVar
 
-from splitbrain.harness.core.protocols.cluster import EMPTY_ENV, ClusterSpec, Completed, Diagnosis, LinkController, NodeLocation, Say, Status
-from splitbrain.harness.clusters.commands import wrap_kill_on_eof
-from splitbrain.harness.clusters.docker.endpoints import try_connect
-from splitbrain.harness.clusters.node_versions import NodeVersions, version_mechanisms, site_for_version
-from splitbrain.harness.clusters.recipes import local_programs
-from splitbrain.harness.clusters.ssh import pipe as ssh_pipe
-from splitbrain.harness.clusters.ssh.disks import HostDisk
-from splitbrain.harness.clusters.ssh.files import run_directory
-from splitbrain.harness.clusters.ssh.forward import PortForward
-from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, SupervisorError, NodeHost
-from splitbrain.harness.clusters.ssh.hosts import parse_hosts
-from splitbrain.harness.clusters.ssh.bundles import Bundles, without_python
-from splitbrain.harness.core.errors import LostError, SetupError, UsageError
-from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.clusters.backends.agent import AgentPlane
 from splitbrain.harness.clusters.backends.disks import EFFECTS_NEEDING_VOLUME
 from splitbrain.harness.clusters.backends.fleet import AgentFleet
 from splitbrain.harness.clusters.backends.fleet_links import PEER_NETWORK
+from splitbrain.harness.clusters.commands import wrap_kill_on_eof
+from splitbrain.harness.clusters.docker.endpoints import try_connect
+from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
+from splitbrain.harness.clusters.recipes import local_programs
+from splitbrain.harness.clusters.ssh import pipe as ssh_pipe
+from splitbrain.harness.clusters.ssh.bundles import Bundles, without_python
+from splitbrain.harness.clusters.ssh.disks import HostDisk
+from splitbrain.harness.clusters.ssh.files import run_directory
+from splitbrain.harness.clusters.ssh.forward import PortForward
+from splitbrain.harness.clusters.ssh.host import REPLY_TIMEOUT_S, NodeHost, SupervisorError
+from splitbrain.harness.clusters.ssh.hosts import parse_hosts
+from splitbrain.harness.core.errors import LostError, SetupError, UsageError
+from splitbrain.harness.core.protocols.cluster import (
+    EMPTY_ENV,
+    ClusterSpec,
+    Completed,
+    Diagnosis,
+    LinkController,
+    NodeLocation,
+    Say,
+    Status,
+)
+from splitbrain.harness.core.protocols.fault_backend import Mechanism
 from splitbrain.harness.core.protocols.target import Node, Service, Target
 
 T = TypeVar("T")

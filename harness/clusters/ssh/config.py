@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 import paramiko
 
-from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.cluster import Ssh
 
 SSH_QUERY_TIMEOUT_S = 20.0  # long, because the user's `Match exec` may be slow
 SYSTEM_CONFIG = "/etc/ssh/ssh_config"
@@ -144,7 +144,9 @@ def _query_ssh(host: Host, user: str) -> RawOptions | None:
 
 def _run(argv: Sequence[str]) -> subprocess.CompletedProcess[str]:
     quiet = subprocess.DEVNULL
-    return subprocess.run(argv, stdin=quiet, capture_output=True, text=True, errors="surrogateescape", timeout=SSH_QUERY_TIMEOUT_S, check=False)
+    return subprocess.run(
+        argv, stdin=quiet, capture_output=True, text=True, errors="surrogateescape", timeout=SSH_QUERY_TIMEOUT_S, check=False
+    )
 
 
 def _config_text(home_folder: Path) -> str:

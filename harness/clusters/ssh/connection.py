@@ -1,7 +1,7 @@
 """One ssh connection: connects to a host, logs in, and turns errors into messages.
 
 The cluster, the agent's pipe, `doctor` and `heal` all reach hosts through this module, so they behave alike. `config.py` supplies the
-user's ssh settings, `known.py` checks host keys, and `login.py` authenticates. Commands are argument lists, which are quoted here.
+user's ssh settings, `known_hosts.py` checks host keys, and `login.py` authenticates. Commands are argument lists, which are quoted here.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from typing import Any
 
 import paramiko
 
-from splitbrain.harness.core.protocols.cluster import Completed, Ssh
 from splitbrain.harness.clusters.ssh import known_hosts as ssh_known
 from splitbrain.harness.clusters.ssh.config import Settings, config_file_override, read_settings
 from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S, ProxyCommand, dial, receive_proxy_socket
 from splitbrain.harness.clusters.ssh.hosts import Host, parse_host, read_password
 from splitbrain.harness.clusters.ssh.login import Login, LoginFailed, Transport, describe_keys
 from splitbrain.harness.core.errors import SetupError, SplitbrainError, UsageError
+from splitbrain.harness.core.protocols.cluster import Completed, Ssh
 
 AUTH_TIMEOUT_S = 20.0
 KEEPALIVE_S = 3
@@ -69,7 +69,9 @@ class Connection:
         """Return a socket to the host's sshd: direct, through a jump host, or through the configured ProxyCommand."""
         if (jump := self._settings.jump) and not self._is_jump_host(jump):
             if self._jumps >= MAX_JUMPS:
-                raise SetupError(f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING_STARTED, "is there a loop in ~/.ssh/config?")
+                raise SetupError(
+                    f"{self.host} is behind more than {MAX_JUMPS} jump hosts", NOTHING_STARTED, "is there a loop in ~/.ssh/config?"
+                )
             return self._open_via_jump(jump)
         try:
             if command := self._settings.command:
@@ -103,9 +105,13 @@ class Connection:
             assert refused is not None
             raise refused
         try:
-            return self._jump.transport.open_channel("direct-tcpip", (self.hostname, self.port), ("127.0.0.1", 0), timeout=CONNECT_TIMEOUT_S)
+            return self._jump.transport.open_channel(
+                "direct-tcpip", (self.hostname, self.port), ("127.0.0.1", 0), timeout=CONNECT_TIMEOUT_S
+            )
         except SSH_ERRORS as error:
-            raise self._connection_error(f"the jump host {via} does not reach {self.hostname} port {self.port}: {_describe_ssh_error(error)}") from error
+            raise self._connection_error(
+                f"the jump host {via} does not reach {self.hostname} port {self.port}: {_describe_ssh_error(error)}"
+            ) from error
 
     def _handshake(self, keys: ssh_known.HostKeys, password: str | None) -> None:
         """Check the host's key, then log in. No credentials are sent before the key is checked."""
@@ -122,7 +128,9 @@ class Connection:
             raise self._login_error(error, password) from error
         except paramiko.ssh_exception.IncompatiblePeer as error:
             hint = "let its sshd_config allow more, such as: Ciphers +aes256-ctr, MACs +hmac-sha2-256, KexAlgorithms +curve25519-sha256"
-            raise SetupError(f"{self.host} has no ssh algorithm that Splitbrain supports: {_describe_ssh_error(error)}", NOTHING_STARTED, hint) from error
+            raise SetupError(
+                f"{self.host} has no ssh algorithm that Splitbrain supports: {_describe_ssh_error(error)}", NOTHING_STARTED, hint
+            ) from error
         except (*SSH_ERRORS, ValueError) as error:
             proxy_note = (
                 f" (its ProxyCommand says: {message})"
@@ -182,7 +190,9 @@ class Connection:
                 return _collect_output(channel, stdin, timeout_s)
         except SSH_ERRORS as error:
             raise SetupError(
-                f"the connection to {self.host} broke: {_describe_ssh_error(error)}", "", f"see whether this works: {self.equivalent_command()}"
+                f"the connection to {self.host} broke: {_describe_ssh_error(error)}",
+                "",
+                f"see whether this works: {self.equivalent_command()}",
             ) from error
 
     def close(self) -> None:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Any
 
 from splitbrain.harness.clusters import volumes
-from splitbrain.harness.clusters.ssh.host import SupervisorError, NodeHost
+from splitbrain.harness.clusters.ssh.host import NodeHost, SupervisorError
 
 
 class HostDisk:

@@ -1,4 +1,4 @@
-"""Controls one host of a run: its ssh connection, its directory and its supervisor (`keeper.py`).
+"""Controls one host of a run: its ssh connection, its directory and its supervisor (`supervisor.py`).
 
 One connection lasts for the whole run, and a thread reads the supervisor's output. The supervisor kills the service when the connection
 ends, so a lost connection means a lost node and is reported at once.
@@ -21,14 +21,14 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh import facts as facts_of
-from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
-from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, run_directory, read_module_source
-from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.clusters.ssh.bundles import Bundle
+from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
+from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, read_module_source, run_directory
+from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
 from splitbrain.harness.core.masking import mask
+from splitbrain.harness.core.protocols.cluster import Ssh
 
 REPLY_TIMEOUT_S = 30.0
 EXIT_TIMEOUT_S = 15.0
@@ -69,7 +69,7 @@ class NodeHost:
             uploads.make_directory(self.directory)
             self._has_directory = True
             uploads.write(f"{self.directory}/agent.zip", agent_archive())
-            uploads.write(f"{self.directory}/keeper.py", read_module_source("keeper"))
+            uploads.write(f"{self.directory}/keeper.py", read_module_source("supervisor"))
         finally:
             uploads.close()
         self.copy(kit)

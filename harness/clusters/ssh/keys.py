@@ -141,7 +141,11 @@ def login_keys(settings: Settings, agent: SshAgent, passphrase: str | None, lock
         if file.public is not None:
             configured[file.public] = LoginKey(str(file.path), file.public, signer(file.public))
         certificate_path = file.path.with_name(f"{file.path.name}-cert.pub")
-        if not settings.certificates and (public := read_public(certificate_path)) is not None and public.key_type.endswith(CERTIFICATE_SUFFIX):
+        if (
+            not settings.certificates
+            and (public := read_public(certificate_path)) is not None
+            and public.key_type.endswith(CERTIFICATE_SUFFIX)
+        ):
             configured[public] = LoginKey(str(certificate_path), public, signer(certified_key(public)))
     yield from (configured[public] for public in agent_keys if public in configured)
     if not settings.keys_only:

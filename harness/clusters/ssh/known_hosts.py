@@ -93,7 +93,9 @@ class HostKeys:
         if local and self._settings.localhost_trusted and not self._settings.alias:
             return True
         if why := self._revoked(seen):
-            raise SetupError(f"the host key of {self.name} ({fingerprint(seen.key)}) is revoked: {why}", NOTHING_SENT, "do not trust that host")
+            raise SetupError(
+                f"the host key of {self.name} ({fingerprint(seen.key)}) is revoked: {why}", NOTHING_SENT, "do not trust that host"
+            )
         certificate_note = ""
         for lines in (self._known, self._portless):
             problem = self._certificate_problem(seen, lines)
@@ -126,7 +128,10 @@ class HostKeys:
 
     def _handle_changed_key(self, seen: PresentedKey, others: Sequence[KnownHostsEntry], certificate_note: str) -> bool:
         line = next((line for line in others if line.kind == seen.kind), others[0])
-        what = f"the host key of {self.name} is {fingerprint(seen.key)}, but known_hosts has {fingerprint(line.key)} ({line.place}){certificate_note}"
+        what = (
+            f"the host key of {self.name} is {fingerprint(seen.key)}, but known_hosts has {fingerprint(line.key)} "
+            f"({line.place}){certificate_note}"
+        )
         if self._strict == "no":
             self.note = f"{what}: accepted, because your ssh configuration has StrictHostKeyChecking no"
             return False
@@ -188,7 +193,9 @@ class HostKeys:
         command = re.sub("%[tfK]", "NONE", self._settings.known_command)  # tokens for the key, which is not known yet
         try:
             argv = [word.replace("%H", name).replace("%I", "HOSTNAME") for word in shlex.split(command)]
-            return subprocess.run(argv, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=True, stdin=subprocess.DEVNULL).stdout
+            return subprocess.run(
+                argv, capture_output=True, text=True, timeout=COMMAND_TIMEOUT_S, check=True, stdin=subprocess.DEVNULL
+            ).stdout
         except (OSError, ValueError, subprocess.SubprocessError) as error:
             raise SetupError(f"KnownHostsCommand of your ssh configuration failed: {error}", NOTHING_SENT, f"run it: {command}") from None
 
@@ -248,7 +255,9 @@ def _in_revoked_file(path: Path, keys: Sequence[bytes]) -> str:
             kind = key[4 : 4 + int.from_bytes(key[:4])].decode(errors="replace")
             Path(file).write_text(f"{kind} {base64.b64encode(key).decode()}\n")
         try:
-            result = subprocess.run(["ssh-keygen", "-Q", "-f", str(path), *files], capture_output=True, timeout=COMMAND_TIMEOUT_S, check=False)
+            result = subprocess.run(
+                ["ssh-keygen", "-Q", "-f", str(path), *files], capture_output=True, timeout=COMMAND_TIMEOUT_S, check=False
+            )
         except (OSError, subprocess.SubprocessError) as error:
             return f"{path} cannot be read without ssh-keygen: {error}"
     return f"it is in {path}" if result.returncode else ""

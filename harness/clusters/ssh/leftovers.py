@@ -11,13 +11,13 @@ import secrets
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from splitbrain.harness.core.protocols.cluster import Completed, Diagnosis, Say, Ssh
 from splitbrain.harness.clusters import volumes
 from splitbrain.harness.clusters.ssh import facts as facts_of
 from splitbrain.harness.clusters.ssh.connection import Connection
 from splitbrain.harness.clusters.ssh.files import SftpSession, agent_archive, read_module_source
 from splitbrain.harness.clusters.ssh.hosts import Host, parse_hosts
 from splitbrain.harness.core.errors import SetupError, SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Completed, Diagnosis, Say, Ssh
 
 SWEEP_TIMEOUT_S = 120.0
 PROBE_TIMEOUT_S = 30.0

@@ -16,7 +16,7 @@ from paramiko.auth_handler import AuthOnlyHandler
 from paramiko.common import cMSG_USERAUTH_REQUEST
 
 from splitbrain.harness.clusters.ssh.config import Settings
-from splitbrain.harness.clusters.ssh.keys import AGENT_KEY_LABEL, SshAgent, UnusableKey, LoginKey, login_keys
+from splitbrain.harness.clusters.ssh.keys import AGENT_KEY_LABEL, LoginKey, SshAgent, UnusableKey, login_keys
 
 PASSWORD_METHODS = ("password", "keyboard-interactive")
 _CURVE = "curve25519-sha256@libssh.org"
@@ -171,4 +171,7 @@ def describe_keys(tried: Sequence[str]) -> str:
     """Describe the keys that were tried: files by name, and the agent's keys by their number."""
     number = tried.count(AGENT_KEY_LABEL)
     files = [label for label in dict.fromkeys(tried) if label != AGENT_KEY_LABEL]
-    return ", ".join([*files, *([f"{number} of {AGENT_KEY_LABEL}"] if number else [])]) or "none was found, neither in the ssh agent nor as a file"
+    return (
+        ", ".join([*files, *([f"{number} of {AGENT_KEY_LABEL}"] if number else [])])
+        or "none was found, neither in the ssh agent nor as a file"
+    )

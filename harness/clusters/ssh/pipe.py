@@ -16,11 +16,11 @@ from typing import Any
 
 import msgspec
 
-from splitbrain.harness.core.protocols.cluster import Ssh
 from splitbrain.harness.clusters.ssh.connection import SSH_ERRORS, Connection, ssh_error_reason
 from splitbrain.harness.clusters.ssh.dial import CONNECT_TIMEOUT_S
 from splitbrain.harness.clusters.ssh.hosts import Host
 from splitbrain.harness.core.errors import SplitbrainError
+from splitbrain.harness.core.protocols.cluster import Ssh
 
 CHUNK = 1 << 16
 

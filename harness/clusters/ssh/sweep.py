@@ -41,7 +41,9 @@ def processes_by_run() -> dict[str, dict[str, list[int]]]:
 def _runs_of_process(pid: int) -> list[tuple[str, str]]:
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
-            run_ids = [item[len(RUN_ENV_PREFIX) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(RUN_ENV_PREFIX)]
+            run_ids = [
+                item[len(RUN_ENV_PREFIX) :].decode(errors="replace") for item in file.read().split(b"\0") if item.startswith(RUN_ENV_PREFIX)
+            ]
         with open(f"/proc/{pid}/cmdline", "rb") as file:
             words = file.read().decode(errors="replace").split("\0")
         with open(f"/proc/{pid}/stat", "rb") as file:
@@ -56,7 +58,11 @@ def _runs_of_process(pid: int) -> list[tuple[str, str]]:
 
 def runs_with_leftovers() -> set[str]:
     """Return the ids of the runs that left a directory or an nftables table."""
-    found = {match[1] for name in os.listdir(RUNS_FOLDER) if (match := RUN_DIRECTORY_NAME.fullmatch(name)) and not os.path.islink(f"{RUNS_FOLDER}/{name}")}
+    found = {
+        match[1]
+        for name in os.listdir(RUNS_FOLDER)
+        if (match := RUN_DIRECTORY_NAME.fullmatch(name)) and not os.path.islink(f"{RUNS_FOLDER}/{name}")
+    }
     nft = shutil.which("nft", path=f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin")
     if nft is not None:
         listed = subprocess.run([nft, "list", "tables"], capture_output=True, text=True, timeout=10).stdout
@@ -69,7 +75,8 @@ def is_starting(run: str) -> bool:
     """Return True if the run has a new directory but no supervisor yet, and so may be starting."""
     try:
         return (
-            not os.path.exists(f"{RUNS_FOLDER}/splitbrain-{run}/keeper") and time.time() - os.stat(f"{RUNS_FOLDER}/splitbrain-{run}").st_mtime < STARTUP_GRACE_S
+            not os.path.exists(f"{RUNS_FOLDER}/splitbrain-{run}/keeper")
+            and time.time() - os.stat(f"{RUNS_FOLDER}/splitbrain-{run}").st_mtime < STARTUP_GRACE_S
         )
     except OSError:
         return False

@@ -5,12 +5,37 @@ into generators.
 """
 
 from splitbrain.harness.core.generators.basic import LOG, SLEEP, Chain, Drawn, Fn, Once, Repeat, lift
-from splitbrain.harness.core.generators.bounds import OnUpdate, cycle, cycle_times, delay, filter_ops, limit, log, once, process_limit, sleep, stagger, time_limit, until_ok
+from splitbrain.harness.core.generators.bounds import (
+    OnUpdate,
+    cycle,
+    cycle_times,
+    delay,
+    filter_ops,
+    limit,
+    log,
+    once,
+    process_limit,
+    sleep,
+    stagger,
+    time_limit,
+    until_ok,
+)
 from splitbrain.harness.core.generators.choose import any_of, f_map, flip_flop, map_ops, mix, shortest_any, weighted
 from splitbrain.harness.core.generators.core import PENDING, Context, Generator, Thread
-from splitbrain.harness.core.generators.rng import Dice
 from splitbrain.harness.core.generators.independent import concurrent_keys, sequential_keys
-from splitbrain.harness.core.generators.threads import clients, each_process, each_thread, is_client, is_nemesis, nemesis, on_threads, phases, reserve, synchronize
+from splitbrain.harness.core.generators.rng import Dice
+from splitbrain.harness.core.generators.threads import (
+    clients,
+    each_process,
+    each_thread,
+    is_client,
+    is_nemesis,
+    nemesis,
+    on_threads,
+    phases,
+    reserve,
+    synchronize,
+)
 
 __all__ = [
     "LOG",

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable
 from typing import Any
 
-from splitbrain.harness.core.generators.basic import LOG, EXHAUSTED, SLEEP, lift
+from splitbrain.harness.core.generators.basic import EXHAUSTED, LOG, SLEEP, lift
 from splitbrain.harness.core.generators.core import PENDING, Answer, Context, Generator, Thread
 from splitbrain.harness.core.generators.rng import mix64
 from splitbrain.harness.core.op import Op
@@ -76,7 +76,14 @@ class Concurrent(Generator):
     __slots__ = ("groups", "key_of", "n", "of_key", "of_thread", "per_key", "turn")
 
     def __init__(
-        self, per_key: int, key_of: KeyOf, of_key: GeneratorOfKey, n: int = 0, groups: tuple[Group, ...] = (), of_thread: Any = None, turn: int = 0
+        self,
+        per_key: int,
+        key_of: KeyOf,
+        of_key: GeneratorOfKey,
+        n: int = 0,
+        groups: tuple[Group, ...] = (),
+        of_thread: Any = None,
+        turn: int = 0,
     ) -> None:
         self.per_key, self.key_of, self.of_key, self.n, self.groups = per_key, key_of, of_key, n, groups
         self.of_thread: dict[Thread, int] = of_thread

@@ -12,11 +12,11 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.node_roles import get_non_target_nodes
 from splitbrain.harness.core.protocols.cluster import Cluster
 from splitbrain.harness.core.protocols.fault_backend import FaultPlane
-from splitbrain.harness.core.readiness import await_node
-from splitbrain.harness.core.node_roles import get_non_target_nodes
 from splitbrain.harness.core.protocols.target import Access, Target
+from splitbrain.harness.core.readiness import await_node
 
 
 class Outcome(msgspec.Struct):

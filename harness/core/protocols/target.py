@@ -14,11 +14,11 @@ from typing import Any, ClassVar, NamedTuple, Protocol
 
 import msgspec
 
+from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.capabilities import Client
 from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
-from splitbrain.harness.core.options import Option
-from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 from splitbrain.harness.core.protocols.containers import Container, Instance, Survey
+from splitbrain.harness.core.protocols.promise import TRANSACTIONS, Promise, select_promise
 
 
 class Node(msgspec.Struct, frozen=True):

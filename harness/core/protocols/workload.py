@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, NamedTuple
 
-from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
-from splitbrain.harness.core.protocols.conditions import WorkloadCondition
 from splitbrain.harness.core.op import OK, Op
 from splitbrain.harness.core.options import Option
+from splitbrain.harness.core.protocols.checker_spec import CheckerSpec, Require
+from splitbrain.harness.core.protocols.conditions import WorkloadCondition
 
 
 class WorkloadContext(NamedTuple):

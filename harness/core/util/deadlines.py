@@ -39,7 +39,9 @@ def measure_slowdown() -> float:
     with contextlib.suppress(ValueError):
         if 1.0 <= float(text) <= MAX_SLOWDOWN:
             return float(text)
-    raise UsageError(f"{SLOWDOWN_VARIABLE}={text!r} is not a number from 1 to {MAX_SLOWDOWN:g}", way_out=f"export {SLOWDOWN_VARIABLE}=3, or unset it")
+    raise UsageError(
+        f"{SLOWDOWN_VARIABLE}={text!r} is not a number from 1 to {MAX_SLOWDOWN:g}", way_out=f"export {SLOWDOWN_VARIABLE}=3, or unset it"
+    )
 
 
 def scale_limit(limit_s: float) -> float:

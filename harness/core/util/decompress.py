@@ -36,7 +36,9 @@ def decompress_history(path: Path, data: bytes) -> bytes:
         message = f"{path} is compressed ({kind}) and damaged: {error}"
         raise HistoryError(message, way_out="copy it again, or unpack the intact part and use that") from error
     if len(content) > MAX_UNPACKED_BYTES:
-        raise HistoryError(f"{path} is larger than {MAX_UNPACKED_BYTES >> 30} GB when unpacked", way_out="give a smaller part of the history")
+        raise HistoryError(
+            f"{path} is larger than {MAX_UNPACKED_BYTES >> 30} GB when unpacked", way_out="give a smaller part of the history"
+        )
     if content[257:262] == b"ustar":  # a tar archive
         _reject_archive(path, "several files")
     return content

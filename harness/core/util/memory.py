@@ -44,7 +44,10 @@ class FreeMemory(NamedTuple):
 
 def measure_free_memory(proc: Path = _PROC, groups: Path = _GROUPS) -> FreeMemory:
     """Return the free memory under the tightest of all limits."""
-    return min([*_iter_machine_limit(proc), *_iter_cgroup_limits(proc, groups), *_iter_process_limits(proc)], default=FreeMemory(1 << 62, "nothing known"))
+    return min(
+        [*_iter_machine_limit(proc), *_iter_cgroup_limits(proc, groups), *_iter_process_limits(proc)],
+        default=FreeMemory(1 << 62, "nothing known"),
+    )
 
 
 def is_memory_low(proc: Path = _PROC, groups: Path = _GROUPS) -> bool:
@@ -63,7 +66,9 @@ def _iter_process_limits(proc: Path) -> Iterator[FreeMemory]:
     for limit, field, name in ((resource.RLIMIT_AS, "VmSize", "-v"), (resource.RLIMIT_DATA, "VmData", "-d")):
         soft_limit, _ = resource.getrlimit(limit)
         if soft_limit != resource.RLIM_INFINITY and field in used:
-            yield FreeMemory(max(0, soft_limit - (used[field] << 10)), f"`ulimit {name}` allows this process {format_bytes(soft_limit)}", virtual=True)
+            yield FreeMemory(
+                max(0, soft_limit - (used[field] << 10)), f"`ulimit {name}` allows this process {format_bytes(soft_limit)}", virtual=True
+            )
 
 
 def _iter_cgroup_limits(proc: Path, groups: Path) -> Iterator[FreeMemory]:
@@ -100,7 +105,9 @@ def _read_cgroup_limit(group: Path, limit_file: str, usage_file: str, *cached: s
         return None
     # The page cache counts as used, but can be reclaimed.
     stats = _read_fields(group / "memory.stat")
-    return FreeMemory(max(0, limit - taken + sum(stats.get(name, 0) for name in cached)), f"the control group's limit is {format_bytes(limit)}")
+    return FreeMemory(
+        max(0, limit - taken + sum(stats.get(name, 0) for name in cached)), f"the control group's limit is {format_bytes(limit)}"
+    )
 
 
 def _read_fields(path: Path) -> dict[str, int]:
@@ -141,7 +148,8 @@ def check_fits(path: Path, size: int, times: float, head: bytes, held: float = 0
     left = available.size + taken
     if need > left:
         raise HistoryError(
-            f"{path} has {format_bytes(size)} and needs about {format_bytes(need)} of memory, but only {format_bytes(left)} are free: {available.bound}",
+            f"{path} has {format_bytes(size)} and needs about {format_bytes(need)} of memory, but only {format_bytes(left)} are free: "
+            f"{available.bound}",
             "it was not read",
             _format_hint(path, head, 0.8 * min(size, (left - base) / times)),
         )

@@ -38,7 +38,9 @@ def classify_partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
         for f, served in (("reads", side.reads), ("writes", side.writes)):
             if served.asked < MIN_ATTEMPTS:
                 return Letter("?", f"only {served.asked} {f} were tried on {_format_nodes(side)} during the cut")
-    evidence = "; ".join(f"{_format_nodes(side)} served {_format_share(side.reads)} of reads, {_format_share(side.writes)} of writes" for side in sides)
+    evidence = "; ".join(
+        f"{_format_nodes(side)} served {_format_share(side.reads)} of reads, {_format_share(side.writes)} of writes" for side in sides
+    )
     available = [side for side in sides if _is_available(side.reads) and _is_available(side.writes)]
     if len(available) == len(sides):
         return Letter("A", f"{evidence}; {_describe_consistency(cut)}")

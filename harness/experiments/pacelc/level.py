@@ -15,22 +15,22 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.check.case import CheckRequest
+from splitbrain.harness.check.checking import check_path
+from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
 from splitbrain.harness.core.errors import UsageError
+from splitbrain.harness.core.protocols.target import Target, get_failover_time
 from splitbrain.harness.experiments.batch import run_in_subprocess
+from splitbrain.harness.experiments.pacelc import pbs
+from splitbrain.harness.experiments.pacelc.letters import Letter, classify_healthy, classify_partitioned
+from splitbrain.harness.experiments.pacelc.read_lag import ReadLag, measure_read_lags
+from splitbrain.harness.experiments.pacelc.window import Span, Window, extract_window_history, measure_window
 from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.history.read import read_history
 from splitbrain.harness.history.write import write_history
-from splitbrain.harness.check.case import CheckRequest
-from splitbrain.harness.check.intervals import FaultInterval, fault_intervals
-from splitbrain.harness.check.checking import check_path
-from splitbrain.harness.experiments.pacelc import pbs
-from splitbrain.harness.experiments.pacelc.read_lag import ReadLag, measure_read_lags
-from splitbrain.harness.experiments.pacelc.letters import Letter, classify_healthy, classify_partitioned
-from splitbrain.harness.experiments.pacelc.window import Span, Window, extract_window_history, measure_window
-from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
-from splitbrain.harness.core.protocols.target import Target, get_failover_time
+from splitbrain.harness.store.resolve import make_target
 
 PARTITION_AT, PARTITION_FOR = 0.45, 0.53  # fractions of the time limit; the partition ends before the run does, so that its end is recorded
 DEADLINE_S = 1.0  # operation timeout; long, since consensus under contention takes ten round trips
@@ -116,7 +116,11 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
     behind = measure_read_lags(calls)
     nodes = sorted({call.invoke.node for call in calls if call.invoke.node})
     before = Span(nodes, _find_completion_time(history, delay.invoked), cut.start - _to_ns(DEADLINE_S))
-    during = Span(nodes, _find_completion_time(history, cut.invoked) + _to_ns(2 * get_failover_time(target)), _find_heal_time(history, cut) - _to_ns(DEADLINE_S))
+    during = Span(
+        nodes,
+        _find_completion_time(history, cut.invoked) + _to_ns(2 * get_failover_time(target)),
+        _find_heal_time(history, cut) - _to_ns(DEADLINE_S),
+    )
     spans = {"quiet": before, "cut": during}
     minority = cut.value["nodes"]
     for side in (minority, [node for node in nodes if node not in minority]):
@@ -124,7 +128,14 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
     quiet, in_cut, *sides = (_check_window(history, calls, behind, span, folder / f"{name}.jsonl") for name, span in spans.items())
     trip_ms = 2 * get_delay_ms(delay) * (1 - JITTER_SHARE)
     measured = LevelResult(
-        level, dict(plan.target_options), classify_partitioned(in_cut, sides), classify_healthy(quiet, round(trip_ms, 1)), str(folder), quiet, in_cut, sides
+        level,
+        dict(plan.target_options),
+        classify_partitioned(in_cut, sides),
+        classify_healthy(quiet, round(trip_ms, 1)),
+        str(folder),
+        quiet,
+        in_cut,
+        sides,
     )
     _predict(measured, target, plan.seed, before, behind, read_events(folder / "events.jsonl"))
     return measured

@@ -25,7 +25,14 @@ def format_level_row(found: LevelResult) -> list[str]:
     if found.quiet is None:
         return [found.level, found.letters, *["-"] * (len(HEADERS) - 2)]
     sides = [f"{side.reads.share:.0%} / {side.writes.share:.0%}" for side in found.sides]
-    return [found.level, found.letters, _format_latency(found.quiet.reads), _format_latency(found.quiet.writes), f"{found.quiet.stale_share:.1%}", *sides]
+    return [
+        found.level,
+        found.letters,
+        _format_latency(found.quiet.reads),
+        _format_latency(found.quiet.writes),
+        f"{found.quiet.stale_share:.1%}",
+        *sides,
+    ]
 
 
 def _format_latency(served: OpStatistics) -> str:

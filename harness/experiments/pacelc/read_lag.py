@@ -11,8 +11,8 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from splitbrain.harness.history.history import Call
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.history.history import Call
 
 
 class ReadLag(NamedTuple):

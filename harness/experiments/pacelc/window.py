@@ -12,9 +12,9 @@ from typing import NamedTuple
 import msgspec
 import numpy as np
 
-from splitbrain.harness.history.history import Call, History
 from splitbrain.harness.core.op import OK
 from splitbrain.harness.experiments.pacelc.read_lag import ReadLag
+from splitbrain.harness.history.history import Call, History
 
 
 class Span(NamedTuple):

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from itertools import groupby
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK
+from splitbrain.harness.history.history import History
 
 STEP_NS = 200_000_000
 MIN_STATE_STEPS = 2  # shorter states are noise, since nodes never change at exactly the same moment

@@ -18,9 +18,9 @@ from itertools import islice, pairwise
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import INVOKE, OK
 from splitbrain.harness.experiments.search.availability import TimedFeature, extract_timed_availability
+from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 
 MAX_TEMPLATE_CHARS = 80  # characters of a line's shape
@@ -47,7 +47,12 @@ def extract_timed_features(folder: Path, history: History, events: Sequence[Mapp
         if len(of_node := lines.setdefault(line.node, [])) < MAX_LINES_PER_NODE:
             of_node.append(line)
     found: dict[str, float | None] = dict.fromkeys((*_extract_replica_features(events), *_extract_exit_features(events)))
-    for some in (_extract_log_features(lines), _extract_primary_features(events), _extract_error_features(history), extract_timed_availability(history, begin, phases.get("settle", end))):
+    for some in (
+        _extract_log_features(lines),
+        _extract_primary_features(events),
+        _extract_error_features(history),
+        extract_timed_availability(history, begin, phases.get("settle", end)),
+    ):
         for feature, time in some:
             found.setdefault(feature, (time - phases.get("fault", begin)) / 1e9)
     return found
@@ -118,7 +123,10 @@ def _extract_replica_features(events: Iterable[Mapping[str, Any]]) -> Iterator[s
             yield f"replicas apart at most {bucket_count(event.get('worst', 0))}, at the end {bucket_count(event.get('still', 0))}"
             for heal in event.get("heals", ()):
                 took = heal.get("equal_after_s")
-                yield f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for {'good' if took is None else bucket_count(round(took * 4))}"
+                yield (
+                    f"replicas apart after a heal {bucket_count(heal.get('apart', 0))}, for "
+                    f"{'good' if took is None else bucket_count(round(took * 4))}"
+                )
 
 
 def _extract_exit_features(events: Iterable[Mapping[str, Any]]) -> Iterator[str]:

@@ -17,11 +17,11 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.run.setup import set_up
-from splitbrain.harness.experiments.search.credit import TraitScores, Step
-from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
-from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.core.protocols.target import Target
+from splitbrain.harness.experiments.search.credit import Step, TraitScores
+from splitbrain.harness.experiments.search.mutation import GeneratedSchedule
+from splitbrain.harness.run.setup import set_up
+from splitbrain.harness.store.plan import Plan
 
 SAMPLE_SIZE = 1000  # roughly this many random faults are sampled to discover the moves
 LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # in failover times: a short fault ends before a failover, a long one does not

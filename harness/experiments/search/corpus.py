@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.experiments.result_rows import add_row, read_rows
-from splitbrain.harness.experiments.search.credit import TraitScores, Step
+from splitbrain.harness.experiments.search.credit import Step, TraitScores
 
 YIELD_WINDOW = 8  # runs over which the yield of mutating or composing is measured
 

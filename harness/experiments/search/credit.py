@@ -48,7 +48,9 @@ def credit_steps(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], time
     """
     began = [(line["fault"], parse_schedule_time(line["at"])) for line in lines]
     done = [
-        msgspec.structs.replace(step, shown=[], struck=any(of == step.fault and abs(at - step.at_s) < MATCH_TOLERANCE_S for of, at in began))
+        msgspec.structs.replace(
+            step, shown=[], struck=any(of == step.fault and abs(at - step.at_s) < MATCH_TOLERANCE_S for of, at in began)
+        )
         for step in steps
     ]
     for place, time in enumerate(times):

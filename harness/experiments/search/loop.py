@@ -21,12 +21,12 @@ import tomli_w
 from splitbrain.harness.core.errors import EXIT_INTERRUPTED, SetupError
 from splitbrain.harness.experiments.batch import ChildResult, find_first_violation_s, run_in_subprocess
 from splitbrain.harness.experiments.reductions import read_node_roles
-from splitbrain.harness.history.read import read_history
 from splitbrain.harness.experiments.search.behaviour import extract_timed_features
-from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.composition import compose_schedule, discover_moves
+from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.credit import Step, credit_steps
 from splitbrain.harness.experiments.search.mutation import GeneratedSchedule, mutate_schedule
+from splitbrain.harness.history.read import read_history
 from splitbrain.harness.store.events import read_events
 from splitbrain.harness.store.plan import Plan
 from splitbrain.harness.store.results import Results
@@ -89,7 +89,9 @@ class SearchLoop:
                 seeds.add(results.seed)
                 self.last_number = max(self.last_number + 1, results.seed - self.search.plan.seed)
                 ended = ChildResult(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
-                self._record_run(self.last_number, NextSchedule(GeneratedSchedule((), "left by an earlier search")), results.seed, ended, path.parent)
+                self._record_run(
+                    self.last_number, NextSchedule(GeneratedSchedule((), "left by an earlier search")), results.seed, ended, path.parent
+                )
 
     def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
         """Search until time.monotonic() reaches `until`, or `enough()` is true.
@@ -128,7 +130,9 @@ class SearchLoop:
         if (
             moves is not None
             and moves.moves
-            and (parent is None or rng.random() > min(1 - MIN_STRATEGY_SHARE, max(MIN_STRATEGY_SHARE, self.corpus.estimate_mutation_share())))
+            and (
+                parent is None or rng.random() > min(1 - MIN_STRATEGY_SHARE, max(MIN_STRATEGY_SHARE, self.corpus.estimate_mutation_share()))
+            )
         ):
             made, steps = compose_schedule(moves, self.corpus.score_traits(), self.tried, rng)
             self.tried.update(step.traits[0] for step in steps)

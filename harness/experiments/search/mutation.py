@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from random import Random
 from typing import Any, NamedTuple
 
-from splitbrain.harness.experiments.reductions import parse_schedule_time
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.experiments.reductions import parse_schedule_time
 
 MAX_FAULTS = 12
 MIN_FAULT_S = 0.1
@@ -27,7 +27,9 @@ class GeneratedSchedule(NamedTuple):
     how: str
 
 
-def mutate_schedule(parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str] | Roles, limit_s: float, rng: Random) -> GeneratedSchedule:
+def mutate_schedule(
+    parent: Sequence[Line], others: Sequence[Sequence[Line]], nodes: Sequence[str] | Roles, limit_s: float, rng: Random
+) -> GeneratedSchedule:
     """Apply one to four mutations to a schedule. Faults may be copied from `others`. If roles are given, permuting nodes preserves them."""
     roles = nodes if isinstance(nodes, Mapping) else dict.fromkeys(nodes, "node")
     lines, how = [dict(line) for line in parent], []
@@ -150,6 +152,8 @@ def _repeat_fault(lines: list[dict[str, Any]], limit_s: float, rng: Random) -> s
     if not lines:
         return ""
     line = dict(rng.choice(lines))
-    line["at"] = _format_ms(min(limit_s - MIN_FAULT_S, parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) + rng.uniform(0.1, 1.5)))
+    line["at"] = _format_ms(
+        min(limit_s - MIN_FAULT_S, parse_schedule_time(line["at"]) + parse_schedule_time(line.get("for", 0)) + rng.uniform(0.1, 1.5))
+    )
     lines.append(line)
     return f"{line['fault']} again"

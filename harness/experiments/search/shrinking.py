@@ -13,13 +13,13 @@ from pathlib import Path
 import msgspec
 
 from splitbrain.harness.core.errors import SetupError
-from splitbrain.harness.experiments.result_rows import add_row, read_rows
-from splitbrain.harness.experiments.shrink_run import RunShrinker, write_case
 from splitbrain.harness.experiments.reductions import ShrinkCase, simplify_line
+from splitbrain.harness.experiments.result_rows import add_row, read_rows
 from splitbrain.harness.experiments.search.corpus import Corpus, SearchRun
 from splitbrain.harness.experiments.search.loop import SearchSettings
-from splitbrain.harness.store.resolve import make_target
+from splitbrain.harness.experiments.shrink_run import RunShrinker, write_case
 from splitbrain.harness.store.plan import read_plan
+from splitbrain.harness.store.resolve import make_target
 from splitbrain.harness.store.toml_file import load_toml
 
 BASELINE_RUNS = 3  # runs that measure how often the original reproduces the anomaly

@@ -26,8 +26,46 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
-from splitbrain.harness.history.arrays.field_kernels import ERROR, EXT, INDEX, KEY, NODE, OTHER, PROCESS, TIME, TYPE, VALUE, F, any_value_end, closing_end, field_at, nemesis_line_end, null_at, opening_end, time_at  # fmt: skip
-from splitbrain.harness.history.arrays.scan import BLANK, BRACE, BRACE_END, CLOSE, COLON, COMMA, MINUS, NINE, OPEN, QUOTE, ZERO, as_bytes, byte_at, integer_at, literal_at, skip_spaces, plain_string_end, intern_text
+from splitbrain.harness.history.arrays.field_kernels import (  # fmt: skip
+    ERROR,
+    EXT,
+    INDEX,
+    KEY,
+    NODE,
+    OTHER,
+    PROCESS,
+    TIME,
+    TYPE,
+    VALUE,
+    F,
+    any_value_end,
+    closing_end,
+    field_at,
+    nemesis_line_end,
+    null_at,
+    opening_end,
+    time_at,
+)
+from splitbrain.harness.history.arrays.scan import (
+    BLANK,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    MINUS,
+    NINE,
+    OPEN,
+    QUOTE,
+    ZERO,
+    as_bytes,
+    byte_at,
+    integer_at,
+    intern_text,
+    literal_at,
+    plain_string_end,
+    skip_spaces,
+)
 
 ALL_OR_NONE_FIELDS = (1 << INDEX) | (1 << TIME) | (1 << KEY)  # in all lines or in none
 REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
@@ -264,7 +302,11 @@ def _parse_lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, coun
             process[i], key[i], f[i] = -1, 0, 0
         # A client's line must have the required fields, agree with earlier lines on the optional ones, and have its
         # position as its index.
-        elif seen & REQUIRED_FIELDS != REQUIRED_FIELDS or (fields and (seen ^ fields) & ALL_OR_NONE_FIELDS) or (seen & (1 << INDEX) and row[0] != base + i):
+        elif (
+            seen & REQUIRED_FIELDS != REQUIRED_FIELDS
+            or (fields and (seen ^ fields) & ALL_OR_NONE_FIELDS)
+            or (seen & (1 << INDEX) and row[0] != base + i)
+        ):
             return -1
         else:
             number = _intern_op_name(d, row[3], row[4], fs, counts[FS])

@@ -33,9 +33,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, overload
 import msgspec
 
 from splitbrain.harness.compiled.parallel import run_in_threads
-from splitbrain.harness.history.arrays.line_decoding import NANOSECONDS, OURS, SECONDS, decode_client_ops, count_error_texts, convert_nemesis_ops, decode_nemesis_raws
-from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines_per_piece, split_into_pieces
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.arrays.line_decoding import (
+    NANOSECONDS,
+    OURS,
+    SECONDS,
+    convert_nemesis_ops,
+    count_error_texts,
+    decode_client_ops,
+    decode_nemesis_raws,
+)
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, count_lines_per_piece, split_into_pieces
 
 if TYPE_CHECKING:
     import numpy as np
@@ -302,8 +310,19 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
 
     try:
         from splitbrain.harness.compiled.kernels import announce_compilation
+        from splitbrain.harness.history.arrays.column_kernels import (
+            ALL_OR_NONE_FIELDS,
+            ERRORS,
+            FIELDS,
+            FS,
+            KEYED,
+            MAX_OP_NAMES,
+            PAIR,
+            PLAIN,
+            SHAPES,
+            parse_object_lines,
+        )
         from splitbrain.harness.history.arrays.field_kernels import KEY
-        from splitbrain.harness.history.arrays.column_kernels import ERRORS, FIELDS, FS, KEYED, MAX_OP_NAMES, ALL_OR_NONE_FIELDS, PAIR, PLAIN, SHAPES, parse_object_lines
     except RuntimeError:  # no writable folder for compiled code
         return None
     announce_compilation(parse_object_lines, "reading a large history of objects")

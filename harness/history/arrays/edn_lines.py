@@ -9,15 +9,15 @@ from __future__ import annotations
 
 import msgspec
 
-from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.arrays.pieces import count_lines, reserve_array
 from splitbrain.harness.history.jepsen.edn import EdnError
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
 from splitbrain.harness.history.raw_ops import LOOSE_DECODER, RawOp, has_standard_names, to_raw_op
-from splitbrain.harness.history.arrays.pieces import count_lines, reserve_array
 
 
 def read_edn_lines(data: bytes) -> list[RawOp] | None:
-    """Return the operations, or None if a line is neither blank nor one operation, or a string equals a keyword (apart.py)."""
+    """Return the operations, or None if a line is neither blank nor one operation, or a string equals a keyword (keyword_strings.py)."""
     import numpy as np
 
     try:

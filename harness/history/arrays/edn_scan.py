@@ -14,7 +14,20 @@ from __future__ import annotations
 import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
-from splitbrain.harness.history.arrays.scan import BLANK, BRACE, BRACE_END, CLOSE, COLON, COMMA, OPEN, QUOTE, byte_at, integer_at, plain_string_end, json_string_end
+from splitbrain.harness.history.arrays.scan import (
+    BLANK,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    OPEN,
+    QUOTE,
+    byte_at,
+    integer_at,
+    json_string_end,
+    plain_string_end,
+)
 
 HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
 MAX_DEPTH, MAX_KEYS, MAX_ATOM_BYTES = 60, 256, 300  # MAX_KEYS counts the keys of all open maps together

@@ -14,7 +14,21 @@ from __future__ import annotations
 
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.edn_scan import HASH, PAREN, PAREN_END, edn_end
-from splitbrain.harness.history.arrays.scan import BLANK, BRACE, BRACE_END, CLOSE, COLON, COMMA, NEWLINE, OPEN, QUOTE, as_bytes, integer_at, line_end, literal_at
+from splitbrain.harness.history.arrays.scan import (
+    BLANK,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    NEWLINE,
+    OPEN,
+    QUOTE,
+    as_bytes,
+    integer_at,
+    line_end,
+    literal_at,
+)
 
 _NIL, _NULL, _TRUE, _FALSE = (as_bytes(text) for text in ("nil", "null", "true", "false"))
 

@@ -2,10 +2,10 @@
 
 Files of other tools have their fields in any order, spaces after `:` and `,`, and more fields than Splitbrain reads. So the line parsers
 loop over `field_at` and dispatch on its result. In `{"type": "ok", "latency": 3}` it returns TYPE with the position of `"ok"`, then OTHER
-with that of `3`, which `any_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
+with that of `3`, which `any_value_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
 
-Invariant: a name that raw.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line unusual,
-so that the general reader takes the file. The one exception is `final?`, which is skipped here and read when a line is decoded.
+Invariant: a name that raw_ops.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line
+unusual, so that the general reader takes the file. The one exception is `final?`, which is skipped here and read when a line is decoded.
 
 `d` and `at` follow the conventions in scan.py.
 """
@@ -16,7 +16,27 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.edn_scan import edn_end
-from splitbrain.harness.history.arrays.scan import BLANK, BRACE, BRACE_END, CLOSE, COLON, COMMA, MINUS, NEWLINE, NINE, OPEN, QUOTE, ZERO, as_bytes, byte_at, integer_at, line_end, literal_at, skip_spaces, json_string_end
+from splitbrain.harness.history.arrays.scan import (
+    BLANK,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    MINUS,
+    NEWLINE,
+    NINE,
+    OPEN,
+    QUOTE,
+    ZERO,
+    as_bytes,
+    byte_at,
+    integer_at,
+    json_string_end,
+    line_end,
+    literal_at,
+    skip_spaces,
+)
 
 INDEX, TIME, PROCESS, TYPE, F, VALUE, ERROR, NODE, EXT, KEY, OTHER = range(11)
 WHOLE_TIME, FLOAT_TIME, FRACTION = 11, 12, 13  # further bits in a line's field set: its time looks like 5, 5.0 or 5.5
@@ -107,7 +127,7 @@ def time_at(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped-def]
-    """Return whether the times of two ops contradict their order in the file. This is `_reversed_by_time` of raw.py.
+    """Return whether the times of two ops contradict their order in the file. This is `_reversed_by_time` of raw_ops.py.
 
     `opened` and `latest` are scratch arrays indexed by process; `opened` must be filled with -1.
     """

@@ -1,7 +1,7 @@
 """Decodes single lines of a history that was read as arrays: the clients' on demand, and the nemesis's at once.
 
 Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops should equal those
-that the general reader gives (raw.py). Where that cannot be ensured for the nemesis's lines, the functions return None and the general
+that the general reader gives (raw_ops.py). Where that cannot be ensured for the nemesis's lines, the functions return None and the general
 reader takes the file. A client's line is decoded by itself, so a completion inherits nothing from its invocation.
 """
 
@@ -16,10 +16,20 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import INVOKE, Op
 from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import LOOSE_DECODER, SECOND, STRICT_DECODER, TYPES, RawOp, is_nemesis, has_standard_names, convert_raw_ops, get_keyed_value
-from splitbrain.harness.core.op import INVOKE, Op
+from splitbrain.harness.history.raw_ops import (
+    LOOSE_DECODER,
+    SECOND,
+    STRICT_DECODER,
+    TYPES,
+    RawOp,
+    convert_raw_ops,
+    get_keyed_value,
+    has_standard_names,
+    is_nemesis,
+)
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray

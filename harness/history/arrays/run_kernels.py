@@ -16,7 +16,7 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.field_kernels import json_value_end
-from splitbrain.harness.history.arrays.scan import NEWLINE, as_bytes, integer_at, literal_at, json_string_end, intern_text
+from splitbrain.harness.history.arrays.scan import NEWLINE, as_bytes, integer_at, intern_text, json_string_end, literal_at
 
 _INDEX, _END, _NULL = as_bytes('{"index":'), as_bytes("}\n"), as_bytes("null")
 _TIME, _PROCESS, _TYPE, _F, _VALUE, _ERROR, _NODE, _EXT = (

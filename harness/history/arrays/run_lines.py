@@ -14,10 +14,10 @@ import numpy as np
 from numpy.typing import NDArray
 
 from splitbrain.harness.compiled.parallel import run_in_threads
-from splitbrain.harness.history.raw_ops import STRICT_DECODER, is_nemesis
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.arrays.outline import KINDS, Outline
 from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
-from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.raw_ops import STRICT_DECODER, is_nemesis
 
 MIN_CACHED_LINE_BYTES = 1 << 20  # longer lines, such as the read of a large set, are decoded only once
 
@@ -25,7 +25,7 @@ MIN_CACHED_LINE_BYTES = 1 << 20  # longer lines, such as the read of a large set
 class RunLines:
     """The lines of a run with their outline.
 
-    value  for each line: its integer value, or `NOTHING` or `OTHER` of run_kernels.py
+    value  for each line: its integer value, or `NULL_VALUE` or `NON_INTEGER` of run_kernels.py
     line   where each line starts in `data`; one more entry for the end
     """
 
@@ -56,7 +56,7 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
         return None
     try:
         from splitbrain.harness.compiled.kernels import announce_compilation
-        from splitbrain.harness.history.arrays.run_kernels import UNPARSED, NON_INTEGER, parse_run_lines
+        from splitbrain.harness.history.arrays.run_kernels import NON_INTEGER, UNPARSED, parse_run_lines
     except RuntimeError:  # no writable folder for compiled code
         return None
     announce_compilation(parse_run_lines, "reading a long run")
@@ -66,7 +66,9 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
     columns: list[Any] = [np.empty(first_lines[-1], dtype) for dtype in ("i1", "i8", "i8", "i4", "i4", "?", "i8")]
     kind, process, time, f, node, erred, value = columns
     line, text = np.full(first_lines[-1] + 1, len(data), np.int64), np.frombuffer(data, np.uint8)
-    found = run_in_threads(lambda n: parse_run_lines(text, bounds[n], first_lines[n], *(column[parts[n]] for column in (*columns, line))), len(parts))
+    found = run_in_threads(
+        lambda n: parse_run_lines(text, bounds[n], first_lines[n], *(column[parts[n]] for column in (*columns, line))), len(parts)
+    )
     # Each piece has numbered its names independently. Translate them to one numbering.
     names: dict[str, int] = {}
     for part, (starts, ends) in zip(parts, found, strict=True):

@@ -18,11 +18,11 @@ from itertools import accumulate
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.harness.compiled.parallel import run_in_threads
-from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
-from splitbrain.harness.history.sessions import ABORTED_ERROR, make_session_header
 from splitbrain.harness.core.op import FAIL, INVOKE, OK, Op
+from splitbrain.harness.history.arrays.columns import TYPES, LazyOps
+from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.sessions import ABORTED_ERROR, make_session_header
 
 if TYPE_CHECKING:
     import numpy as np
@@ -185,7 +185,9 @@ def _read_text(format: str, data: bytes, read: Callable[[], History]) -> History
     except RuntimeError:  # numba finds no folder that it may keep compiled code in
         return None
     announce_compilation(kernels.parse_plume if format == "plume" else kernels.parse_awdit, "reading a large history of sessions")
-    bounds = split_into_pieces(data, 0) if format == "plume" else [0, len(data)]  # AWDIT's lines do not name their session, so it cannot be split
+    bounds = (
+        split_into_pieces(data, 0) if format == "plume" else [0, len(data)]
+    )  # AWDIT's lines do not name their session, so it cannot be split
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     write = np.empty(first_lines[-1] + 1, np.bool_)
     key, value, session, txn = (np.empty(first_lines[-1] + 1, np.int64) for _ in range(4))
@@ -239,7 +241,7 @@ def _is_in_order(session: Ints, txn: Ints) -> bool:
 
 
 def _find_initial_reads(write: Flags, key: Ints, value: Ints, zero: bool) -> Flags:
-    """Return the mask of reads of the initial state. This is `initial_zero` of sessions.py, for columns."""
+    """Return the mask of reads of the initial state. This is `mark_initial_reads` of sessions.py, for columns."""
     import numpy as np
 
     null = np.zeros(len(key), np.bool_)
@@ -250,7 +252,7 @@ def _find_initial_reads(write: Flags, key: Ints, value: Ints, zero: bool) -> Fla
 
 
 def _is_initial_txn(columns: SessionColumns) -> bool:
-    """Return whether the first transaction writes the initial values. This is `is_first` of sessions.py, for columns."""
+    """Return whether the first transaction writes the initial values. This is `is_initial_txn` of sessions.py, for columns."""
     import numpy as np
 
     if len(columns.ok) < 2 or not columns.ok[0] or columns.session[0] != 0 or columns.session[1] == 0:

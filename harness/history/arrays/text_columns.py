@@ -16,10 +16,10 @@ from itertools import accumulate, pairwise
 from typing import TYPE_CHECKING, Any
 
 from splitbrain.harness.compiled.parallel import run_in_threads
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.arrays.columns import Columns
 from splitbrain.harness.history.arrays.line_decoding import NANOSECONDS
 from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces
-from splitbrain.harness.core.op import INVOKE, OK, Op
 
 if TYPE_CHECKING:
     import numpy as np
@@ -56,7 +56,7 @@ def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives
 
     try:
         from splitbrain.harness.compiled.kernels import announce_compilation
-        from splitbrain.harness.history.arrays.text_kernels import compute_sort_keys, parse_text_lines, fill_rows
+        from splitbrain.harness.history.arrays.text_kernels import compute_sort_keys, fill_rows, parse_text_lines
     except RuntimeError:  # no writable folder for compiled code
         return None
     announce_compilation(parse_text_lines, "reading a large history of an object")

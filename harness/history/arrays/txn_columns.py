@@ -1,8 +1,8 @@
 """Reads a large history of transactions, on lists or registers, from JSON lines or Elle's EDN straight into arrays.
 
 Creating a million transactions as Python objects takes a minute; as arrays they take a second. The pieces of the text are parsed in
-parallel (txn_parts.py, txn_kernels.py), and then invocations are paired with completions. The arrays have four levels: lines, transactions,
-micro-ops and list elements. Each refers to the next by index or range. For example:
+parallel (txn_pieces.py, txn_kernels.py), and then invocations are paired with completions. The arrays have four levels: lines,
+transactions, micro-ops and list elements. Each refers to the next by index or range. For example:
 
     line 0  invoke [["append",1,5],["r",1,null]]     transactions  call [0]  ret [1]  outcome [1]  first [0]  size [2]
     line 1  ok     [["append",1,5],["r",1,[4,5]]]    micro-ops     f [1, 0]  key [0, 0]  value [5, NULL]  length [-2, 2]
@@ -19,11 +19,11 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history.arrays.columns import NULL, STRING, TXN_PATTERN, TYPES, decode_nemesis_lines
-from splitbrain.harness.history.raw_ops import STRICT_DECODER
-from splitbrain.harness.history.arrays.line_decoding import OURS, decode_client_ops, count_error_texts
-from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
 from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.arrays.columns import NULL, STRING, TXN_PATTERN, TYPES, decode_nemesis_lines
+from splitbrain.harness.history.arrays.line_decoding import OURS, count_error_texts, decode_client_ops
+from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES
+from splitbrain.harness.history.raw_ops import STRICT_DECODER
 
 if TYPE_CHECKING:
     import numpy as np
@@ -55,7 +55,7 @@ class TxnColumns(NamedTuple):
         errors         (line, begin, end in `data`) of each client error that is not null
         odd            the nemesis's ops by line
         key_texts      (starts, ends) in `data` of the keys, by number; `string_texts` likewise for string values
-        clock          how the lines give order and time (`clock_of`)
+        clock          how the lines give order and time (`detect_clock`)
     """
 
     data: bytes
@@ -86,7 +86,11 @@ class TxnColumns(NamedTuple):
         begins, ends = self.line[numbers].tolist(), self.line[numbers + 1].tolist()
         lines = {at: self.data[begin:end] for at, begin, end in zip(numbers.tolist(), begins, ends, strict=True) if at not in self.odd}
         plain = self.clock == OURS and not self.edn
-        ops = map(STRICT_DECODER.decode, lines.values()) if plain else decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
+        ops = (
+            map(STRICT_DECODER.decode, lines.values())
+            if plain
+            else decode_client_ops(list(lines.values()), lines, edn=self.edn, clock=self.clock)
+        )
         decoded_ops = dict(zip(lines, ops, strict=True))
         return [decoded_ops[at] if at in decoded_ops else self.odd[at] for at in numbers.tolist()]
 
@@ -162,7 +166,7 @@ def _clear_reads(txns: Ints, first: Ints, size: Ints, f: NDArray[np.int8], value
 
 
 def _pair_lines(kind: NDArray[np.int8], process: Ints, count: Ints) -> tuple[Any, ...] | None:
-    """Return the columns (call, ret, done, outcome, source) from the kernel `pair`, or None if the lines do not pair up."""
+    """Return the columns (call, ret, done, outcome, source) from the kernel `pair_txn_lines`, or None if the lines do not pair up."""
     import numpy as np
 
     from splitbrain.harness.history.arrays.txn_kernels import pair_txn_lines

@@ -26,8 +26,41 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 from splitbrain.harness.history.arrays.columns import NULL, STRING
-from splitbrain.harness.history.arrays.field_kernels import ERROR, INDEX, KEY, NODE, OTHER, PROCESS, TIME, TYPE, VALUE, F, any_value_end, closing_end, field_at, nemesis_line_end, null_at, opening_end, time_at
-from splitbrain.harness.history.arrays.scan import BLANK, BRACE_END, CLOSE, COLON, COMMA, OPEN, QUOTE, as_bytes, byte_at, integer_at, literal_at, skip_spaces, plain_string_end, intern_text
+from splitbrain.harness.history.arrays.field_kernels import (
+    ERROR,
+    INDEX,
+    KEY,
+    NODE,
+    OTHER,
+    PROCESS,
+    TIME,
+    TYPE,
+    VALUE,
+    F,
+    any_value_end,
+    closing_end,
+    field_at,
+    nemesis_line_end,
+    null_at,
+    opening_end,
+    time_at,
+)
+from splitbrain.harness.history.arrays.scan import (
+    BLANK,
+    BRACE_END,
+    CLOSE,
+    COLON,
+    COMMA,
+    OPEN,
+    QUOTE,
+    as_bytes,
+    byte_at,
+    integer_at,
+    intern_text,
+    literal_at,
+    plain_string_end,
+    skip_spaces,
+)
 
 UNUSUAL, TABLE_FULL = -1, -2  # returned instead of a position: not in the grammar; a text table must grow
 READ, APPEND, WRITE = 0, 1, 2
@@ -357,7 +390,7 @@ def parse_txn_lines(d, edn, base, stored, rows, errors, counts, mops, elements, 
     mops          per micro-op: f, key, value, start, length, as in TxnColumns; `elements` gets the elements of lists
     size          the initial capacity of the text tables, a power of two
     """
-    # Two tables for `text_number`: (table, starts, ends). `keys` also has each key's longest list.
+    # Two tables for `intern_text`: (table, starts, ends). `keys` also has each key's longest list.
     keys = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64), np.zeros((size, 3), np.int64))
     strings = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64))
     row, clock, calls = np.zeros(8, np.int64), np.zeros(1, np.float64), np.full(CALL_SLOTS, -1, np.int64)

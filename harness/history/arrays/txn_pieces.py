@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from splitbrain.harness.compiled.parallel import run_in_threads
 from splitbrain.harness.history.arrays.columns import STRING, allocate_times
-from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, split_into_pieces, reserve_array, release_tail
+from splitbrain.harness.history.arrays.pieces import count_lines_per_piece, release_tail, reserve_array, split_into_pieces
 
 if TYPE_CHECKING:
     import numpy as np
@@ -63,14 +63,26 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
     """Parse all lines from `begin` to `end`. Return None if one is unusual, or if the pieces disagree on having index and time."""
     import numpy as np
 
-    from splitbrain.harness.history.arrays.txn_kernels import ELEMENTS, ERRORS, FIELDS, KEYS, MOPS, ALL_OR_NONE_FIELDS, STRINGS, parse_txn_lines
+    from splitbrain.harness.history.arrays.txn_kernels import (
+        ALL_OR_NONE_FIELDS,
+        ELEMENTS,
+        ERRORS,
+        FIELDS,
+        KEYS,
+        MOPS,
+        STRINGS,
+        parse_txn_lines,
+    )
 
     bounds = split_into_pieces(data, begin, end)
     first_lines = [0, *accumulate(count_lines_per_piece(data, bounds))]
     lines, max_mops = first_lines[-1], (end - begin) // 8  # a micro-op needs at least eight bytes of text, an element two
     kind, time = np.empty(lines, np.int8), allocate_times(data, begin, lines)
     process, first, count, line = (np.empty(lines + extra, np.int64) for extra in (0, 0, 0, 1))
-    mops, elements = tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")), reserve_array((end - begin) // 2, "i8")
+    mops, elements = (
+        tuple(reserve_array(max_mops, dtype) for dtype in ("i1", "i4", "i8", "i8", "i4")),
+        reserve_array((end - begin) // 2, "i8"),
+    )
     line[first_lines] = bounds
 
     def parse_piece(number: int) -> _Piece | None:

@@ -17,7 +17,21 @@ return the new (at, to), where `at` is -1 if the line is unusual.
 from __future__ import annotations
 
 from splitbrain.harness.compiled.kernels import njit
-from splitbrain.harness.history.arrays.scan import BACKSLASH, BRACE, BRACE_END, CLOSE, COMMA, NEWLINE, NINE, OPEN, QUOTE, ZERO, as_bytes, integer_at, literal_at
+from splitbrain.harness.history.arrays.scan import (
+    BACKSLASH,
+    BRACE,
+    BRACE_END,
+    CLOSE,
+    COMMA,
+    NEWLINE,
+    NINE,
+    OPEN,
+    QUOTE,
+    ZERO,
+    as_bytes,
+    integer_at,
+    literal_at,
+)
 
 MAX_DEPTH = 60  # nested containers; each takes one bit of an int64
 BLANK, COLON = ord(" "), ord(":")

@@ -10,11 +10,11 @@ import re
 from pathlib import Path
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
+from splitbrain.harness.core.op import OK
 from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.history import History
 from splitbrain.harness.history.sessions import SessionTxn, build_session_history
-from splitbrain.harness.core.op import OK
 
 MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 _LINE = re.compile(rb"([rw])[ \t]+(\d{1,18})[ \t]+(\d{1,18})")

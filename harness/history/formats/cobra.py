@@ -20,9 +20,9 @@ from struct import Struct
 from typing import NoReturn
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.core.op import OK
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.sessions import SessionTxn, build_session_history
-from splitbrain.harness.core.op import OK
 
 MIN_COLUMN_BYTES = 250_000  # bytes; smaller logs are read faster record by record than the kernels are loaded
 INITIAL, NULL = 0xBEBEEBEE, 0xDEADBEEF

@@ -16,10 +16,10 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
+from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, drop_truncated_number, convert_raw_ops, parse_python_value
-from splitbrain.harness.history.history import History
+from splitbrain.harness.history.raw_ops import FIELD_NAMES, RawOp, convert_raw_ops, drop_truncated_number, parse_python_value
 
 _DELIMITERS = (",", ";", "\t")
 _MAX_HEADER_ROW = 20  # maximum number of rows up to the header

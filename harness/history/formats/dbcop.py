@@ -16,10 +16,10 @@ from struct import Struct
 from typing import NoReturn
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
-from splitbrain.harness.history.sessions import SessionTxn, build_session_history, mark_initial_reads
 from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.sessions import SessionTxn, build_session_history, mark_initial_reads
 
 _EVENT, _U64 = Struct("<?QQ?"), Struct("<Q")
 _DATE = re.compile(rb"\d{4}-\d\d-\d\d[T ]")

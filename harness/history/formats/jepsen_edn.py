@@ -15,20 +15,20 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.core.op import Op
+from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES as LARGE_COLUMNS
 from splitbrain.harness.history.arrays.columns import ColumnsWithNemesis, LazyOps, read_columns
-from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
 from splitbrain.harness.history.arrays.edn_lines import read_edn_lines
-from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, has_extra_fields, convert_raw_ops, to_raw_op, needs_no_filling
-from splitbrain.harness.history.history import History
 from splitbrain.harness.history.arrays.line_decoding import RECORD_PREFIX
-from splitbrain.harness.core.util.memory import check_fits_as_objects
 from splitbrain.harness.history.arrays.pieces import SAMPLE_BYTES, find_last_line
-from splitbrain.harness.core.util.text_encoding import normalize_text
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES, read_txn_columns
-from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.jepsen.edn import EdnError, rewrite_as_json
+from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, convert_raw_ops, has_extra_fields, needs_no_filling, to_raw_op
 
 HEADER = b"; splitbrain "
 NEWLINE = b"\n"

@@ -1,6 +1,6 @@
 """A JSON array of ops, as elle-cli uses.
 
-In many languages an array is easier to write than lines. Missing fields are filled in by raw.py.
+In many languages an array is easier to write than lines. Missing fields are filled in by raw_ops.py.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from typing import Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.raw_ops import RawOp, is_truncated_json, convert_raw_ops, to_raw_op
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, is_truncated_json, to_raw_op
 
 _ARRAY = msgspec.json.Decoder(list[RawOp], strict=False)
 _LAST_COMMA = re.compile(rb",\s*\]\s*\Z")

@@ -15,15 +15,26 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES, ColumnsWithNemesis, LazyOps, read_columns
-from splitbrain.harness.history.raw_ops import LOOSE_DECODER, STRICT_DECODER, RawOp, has_extra_fields, has_standard_names, is_truncated_json, convert_raw_ops, parse_python_value, to_raw_op, needs_no_filling
-from splitbrain.harness.history.history import History
+from splitbrain.harness.core.op import Op
 from splitbrain.harness.core.util.memory import check_fits_as_objects
-from splitbrain.harness.history.arrays.pieces import find_last_line
 from splitbrain.harness.core.util.text_encoding import normalize_text
+from splitbrain.harness.history.arrays.columns import MIN_COLUMN_BYTES, ColumnsWithNemesis, LazyOps, read_columns
+from splitbrain.harness.history.arrays.pieces import find_last_line
 from splitbrain.harness.history.arrays.txn_columns import MIN_TXN_COLUMN_BYTES as LARGE_TXNS
 from splitbrain.harness.history.arrays.txn_columns import read_txn_columns
-from splitbrain.harness.core.op import Op
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.raw_ops import (
+    LOOSE_DECODER,
+    STRICT_DECODER,
+    RawOp,
+    convert_raw_ops,
+    has_extra_fields,
+    has_standard_names,
+    is_truncated_json,
+    needs_no_filling,
+    parse_python_value,
+    to_raw_op,
+)
 
 if TYPE_CHECKING:
     from splitbrain.harness.history.arrays.run_lines import RunLines
@@ -67,7 +78,9 @@ def read_large(path: Path, data: bytes) -> History | None:
     def read_all_ops() -> Sequence[Op]:
         return _read_lines(path, normalize_text(path, data[:])).ops
 
-    if header.get("workload") == "set" and (lines := _read_long_run(data, begin, header)) is not None:  # the set checker needs no other columns
+    if (
+        header.get("workload") == "set" and (lines := _read_long_run(data, begin, header)) is not None
+    ):  # the set checker needs no other columns
         history = History(LazyOps(lines, read_all_ops), header)
         history.lines = lines
         return history
@@ -131,7 +144,9 @@ def _decode_lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[
     raws = []
     last = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
     first = next((line for line in lines if line.strip()), b"")
-    decode = _decode_python if first.lstrip().startswith(b"{'") else LOOSE_DECODER.decode if _has_standard_names(first) else _decode_any_spelling
+    decode = (
+        _decode_python if first.lstrip().startswith(b"{'") else LOOSE_DECODER.decode if _has_standard_names(first) else _decode_any_spelling
+    )
     for i, line in enumerate(lines):
         line = line.rstrip(b" \t\r,")  # trailing commas of lines taken from an array
         if not line:

@@ -11,11 +11,18 @@ import re
 from pathlib import Path
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.history import History
+from splitbrain.harness.core.op import FAIL, OK
 from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
-from splitbrain.harness.history.sessions import ABORTED_ERROR, SessionMicroOp, SessionTxn, build_session_history, mark_initial_reads, is_initial_txn
-from splitbrain.harness.core.op import FAIL, OK
+from splitbrain.harness.history.history import History
+from splitbrain.harness.history.sessions import (
+    ABORTED_ERROR,
+    SessionMicroOp,
+    SessionTxn,
+    build_session_history,
+    is_initial_txn,
+    mark_initial_reads,
+)
 
 MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 _LINE = re.compile(rb"([rw])\(\s*(-?\d{1,18})\s*,\s*(-?\d{1,18})\s*,\s*(\d{1,18})\s*,\s*(-1|\d{1,18})\s*\)")

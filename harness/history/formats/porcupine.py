@@ -15,13 +15,13 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.core.op import INFO
+from splitbrain.harness.core.util.memory import check_fits_as_objects
+from splitbrain.harness.history.history import History
 from splitbrain.harness.history.jepsen.edn import EdnError, iter_forms
 from splitbrain.harness.history.jepsen.edn_fast import parse_edn_values
-from splitbrain.harness.history.raw_ops import RawOp, drop_truncated_number, convert_raw_ops
-from splitbrain.harness.history.history import History
-from splitbrain.harness.core.util.memory import check_fits_as_objects
-from splitbrain.harness.core.op import INFO
+from splitbrain.harness.history.jepsen.keyword_strings import quote_ambiguous_strings
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, drop_truncated_number
 
 _TYPE = r":(?:invoke|ok|fail|info)\s"
 _PRINTED = re.compile(rf"\s*(?:\d+|:?nemesis\S*)\s+{_TYPE}".encode())  # history.txt

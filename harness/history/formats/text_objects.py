@@ -14,11 +14,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.arrays.columns import LazyOps
-from splitbrain.harness.history.history import History
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.core.util.memory import SESSION_FACTOR, check_fits_as_objects
 from splitbrain.harness.core.util.text_encoding import normalize_text
-from splitbrain.harness.core.op import INVOKE, OK, Op
+from splitbrain.harness.history.arrays.columns import LazyOps
+from splitbrain.harness.history.history import History
 
 MIN_COLUMN_BYTES = 250_000  # bytes; smaller files are read faster line by line than the kernels are loaded
 # OBJECTS maps the type after `#` to the name of its model. METHODS maps each model's methods to their f.

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, EdnError, parse_atom, iter_forms, make_map, make_set
+from splitbrain.harness.history.jepsen.edn import MAX_DEPTH, EdnError, iter_forms, make_map, make_set, parse_atom
 
 _TOKEN = re.compile(rb"""[\[\](){}]|\#\{|"[^"\\]*"|[^\s,;"\[\](){}\\]+|[;"\\]""")
 _OPENS = {b"[": b"]", b"(": b")", b"{": b"}", b"#{": b"}"}

@@ -12,7 +12,7 @@ from fractions import Fraction
 from struct import Struct
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.jepsen.edn import parse_decimal, make_map, make_set
+from splitbrain.harness.history.jepsen.edn import make_map, make_set, parse_decimal
 
 _TAG_CODES = {0xC0: "map", 0xC1: "set", 0xC3: "uuid", 0xC4: "regex", 0xC5: "uri", 0xC6: "bigint", 0xC7: "bigdec", 0xC8: "inst", 0xC9: "sym",
           0xCA: "key", 0xB0: "long[]", 0xB1: "double[]", 0xB2: "boolean[]", 0xB3: "int[]", 0xB4: "float[]", 0xB5: "Object[]"}  # fmt: skip

@@ -16,9 +16,9 @@ from typing import Any, NamedTuple
 import msgspec
 
 from splitbrain.harness.core.errors import HistoryError
-from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, to_raw_op
-from splitbrain.harness.history.jepsen.fressian import FressianError, FressianReader, BlockRef
 from splitbrain.harness.history.history import History
+from splitbrain.harness.history.jepsen.fressian import BlockRef, FressianError, FressianReader
+from splitbrain.harness.history.raw_ops import RawOp, convert_raw_ops, to_raw_op
 
 MAGIC = b"JEPSEN"
 _FILE = Struct(">6sIQ")  # magic, version, position of the index

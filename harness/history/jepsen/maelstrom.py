@@ -10,8 +10,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.core.op import OK
+from splitbrain.harness.history.history import History
 
 EVENTUAL = "eventual-consistency"
 EVENTUAL_WORKLOADS = ("broadcast", "g-set", "g-counter", "pn-counter")

@@ -11,6 +11,6 @@ which makes shrinking work.
 Example: n1 acknowledges a write at 5 ms and sends a replication message to n2, which gets a delay of 120 ms. A read that reaches n2 at 20
 ms returns the old value. The checker reports a stale read, and shrinking removes all other operations and delays.
 
-`order.py` decides delays and losses, `world.py` executes one order, `program.py` detects when a process is idle, `search.py` tries many
-orders, `shrink.py` minimizes one, and `record.py` stores it as a run.
+`order.py` decides delays and losses, `simulation.py` executes one order, `program.py` detects when a process is idle, `search.py` tries
+many orders, `shrink.py` minimizes one, and `record.py` stores it as a run.
 """

@@ -10,10 +10,10 @@ import time
 from typing import NamedTuple
 
 from splitbrain.harness.check.protocol import CheckContext
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.verify import REJECTED, check_and_verify
-from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation
 from splitbrain.harness.core.registry import find
+from splitbrain.harness.history.history import History
+from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation
 
 FIRST_PAUSE_S = 0.05
 

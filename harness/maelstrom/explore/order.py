@@ -61,7 +61,9 @@ class DeliveryPolicy:
         rng = Dice(order.seed, 1)
         duration = order.operations * GAP_MS * MS
         begins = rng.random() * duration
-        self.partition_span = (int(begins), int(begins + rng.random() * duration)) if order.loss and rng.random() < PARTITION_SHARE else (0, 0)
+        self.partition_span = (
+            (int(begins), int(begins + rng.random() * duration)) if order.loss and rng.random() < PARTITION_SHARE else (0, 0)
+        )
         self.side = frozenset(rng.shuffled(nodes)[: 1 + rng.below(max(1, len(nodes) - 1))])
 
     def name_message(self, src: str, dest: str, body: Any) -> str:

@@ -20,7 +20,10 @@ from pathlib import Path
 
 from splitbrain.harness.maelstrom.explore.starter import Starter
 
-IDLE_TIMEOUT_S, SHORT_IDLE_TIMEOUT_S = 2.0, 0.01  # maximum wait for idleness; the shorter one applies after a program has exceeded the longer
+IDLE_TIMEOUT_S, SHORT_IDLE_TIMEOUT_S = (
+    2.0,
+    0.01,
+)  # maximum wait for idleness; the shorter one applies after a program has exceeded the longer
 CHUNK = LOG_BYTES = 1 << 16
 # System calls that can sleep with a timeout: number -> (index of the timeout argument, the value that means no timeout).
 TIMED_SYSCALLS = {

@@ -12,16 +12,16 @@ from typing import Any
 
 import msgspec
 
+from splitbrain.harness.core.message import encode
+from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.history.history import History
 from splitbrain.harness.history.write import write_history
 from splitbrain.harness.maelstrom.explore.order import Order
 from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core
 from splitbrain.harness.maelstrom.explore.simulation import SIMULATED_RUN_ID, Execution
-from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
-from splitbrain.harness.core.message import encode
 from splitbrain.harness.maelstrom.network import MessageNetwork
-from splitbrain.harness.core.op import INVOKE, OK, Op
 from splitbrain.harness.run.setup import Setup
+from splitbrain.harness.store.messages import MESSAGES_FILE, MessageJournal
 
 LOG_TIMESTAMP, MAX_REPLAYS = "00:00:00.000 ", 5
 played_orders: dict[str, Execution] = {}  # executions that were just played, by their encoded order

@@ -17,12 +17,12 @@ from typing import NamedTuple
 
 from splitbrain.harness.core.errors import SplitbrainError
 from splitbrain.harness.core.generators.rng import mix64
+from splitbrain.harness.core.op import OK
 from splitbrain.harness.maelstrom.explore.check import Finding, play_and_check
 from splitbrain.harness.maelstrom.explore.order import Order
+from splitbrain.harness.maelstrom.explore.simulation import Execution, Simulation, WakeStatistics
 from splitbrain.harness.maelstrom.explore.starter import Starter
-from splitbrain.harness.maelstrom.explore.simulation import WakeStatistics, Execution, Simulation
 from splitbrain.harness.maelstrom.launch import explain_exec_error
-from splitbrain.harness.core.op import OK
 from splitbrain.harness.run.setup import Setup
 
 

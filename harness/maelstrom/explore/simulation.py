@@ -20,22 +20,25 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from splitbrain.harness.core.protocols.capabilities import Result
 from splitbrain.harness.check.protocol import Phase
 from splitbrain.harness.core.errors import Definite, Indefinite, SetupError, summarize_error
 from splitbrain.harness.core.generators import PENDING, Context, Generator, Thread
 from splitbrain.harness.core.generators.basic import lift
+from splitbrain.harness.core.message import ERROR_NAMES, BadLine, add_id, encode, encode_envelope, is_client, parse_message, read_body
+from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
+from splitbrain.harness.core.protocols.capabilities import Result
+from splitbrain.harness.core.protocols.target import Access, Node
 from splitbrain.harness.maelstrom.caller import Caller
 from splitbrain.harness.maelstrom.explore.order import DeliveryPolicy, Order, PlannedOp
 from splitbrain.harness.maelstrom.explore.program import Program, wait_for_any
 from splitbrain.harness.maelstrom.explore.starter import Starter
-from splitbrain.harness.core.message import ERROR_NAMES, BadLine, add_id, encode, encode_envelope, is_client, parse_message, read_body
 from splitbrain.harness.maelstrom.services import QUIET_PERIOD_S, create_services
-from splitbrain.harness.core.op import FAIL, INFO, INVOKE, OK, Op
 from splitbrain.harness.run.setup import Setup
-from splitbrain.harness.core.protocols.target import Access, Node
 
-MAX_TIMER_WAIT_S, PASSIVE_AFTER_S = 1.0, 4.0  # real time: the longest wait before a timeout, and the futile waiting after which nodes count as passive
+MAX_TIMER_WAIT_S, PASSIVE_AFTER_S = (
+    1.0,
+    4.0,
+)  # real time: the longest wait before a timeout, and the futile waiting after which nodes count as passive
 UNAVAILABLE_WAIT_S = 0.25  # real-time wait after a node answered that it is temporarily unavailable
 MAX_TOTAL_WAIT_S = 5.0  # total real-time waiting per order
 MAX_MESSAGES = 5000  # per phase of an order, since nodes may never stop sending

@@ -1,4 +1,4 @@
-"""Starts node programs. Python scripts are forked from a fork server (`warm.py`), and other programs are started normally.
+"""Starts node programs. Python scripts are forked from a fork server (`fork_server.py`), and other programs are started normally.
 
 Otherwise, starting interpreters would take most of the time of a small order. A script is also started normally if its #! line has
 interpreter options, or if the fork server does not answer.

@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
 from splitbrain.harness.core.util.formatting import format_count
+from splitbrain.harness.history.history import History
 
 MAX_ROWS = 500  # rows
 

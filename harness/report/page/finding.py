@@ -9,13 +9,13 @@ import math
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from splitbrain.harness.history.history import History
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
-from splitbrain.harness.report.cycle_picture import EDGE_COLOURS, DEFAULT_COLOUR, Drawing, build_cycle_graph, list_drawings
+from splitbrain.harness.core.verdict import Anomaly, Wrote
+from splitbrain.harness.history.history import History
+from splitbrain.harness.report.cycle_picture import DEFAULT_COLOUR, EDGE_COLOURS, Drawing, build_cycle_graph, list_drawings
 from splitbrain.harness.report.explain import Bar, explain_anomaly, format_bar_label, list_anomaly_bars
 from splitbrain.harness.report.meanings import describe_anomaly
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.verdict import Anomaly, Wrote
 
 MAX_FINDINGS = 24  # findings on a page
 WIDTH, ROW_HEIGHT = 900, 26
@@ -50,7 +50,9 @@ def build_findings(history: History, results: Results) -> list[Finding]:
     kinds = [(anomaly.type, anomaly.kind) for anomaly in results.anomalies]
     ranked = sorted(range(len(kinds)), key=lambda at: kinds.index(kinds[at]) != at)
     chosen = [results.anomalies[at] for at in ranked[:MAX_FINDINGS]]
-    return [_build_finding(anomaly, history, faults, results.meanings)._replace(first=at < len(set(kinds))) for at, anomaly in enumerate(chosen)]
+    return [
+        _build_finding(anomaly, history, faults, results.meanings)._replace(first=at < len(set(kinds))) for at, anomaly in enumerate(chosen)
+    ]
 
 
 def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, FaultInterval], own: Mapping[str, str]) -> Finding:
@@ -67,7 +69,9 @@ def _build_finding(anomaly: Anomaly, history: History, faults: Mapping[str, Faul
         min(times) if timed else None,
         max(times) if timed else None,
         explain_anomaly(anomaly, history),
-        list(_lay_out_bars([*map(_build_op_row, bars), *map(_build_fault_row, active_faults)], _describe_candidates(anomaly))) if len(bars) > 1 else [],
+        list(_lay_out_bars([*map(_build_op_row, bars), *map(_build_fault_row, active_faults)], _describe_candidates(anomaly)))
+        if len(bars) > 1
+        else [],
         [_lay_out_cycle(anomaly, drawing) for drawing in list_drawings(anomaly)],
         sorted(anomaly.wrote, key=lambda line: line.at_s),
         [*(down.text() for down in anomaly.all_down), *map(format_fault_phrase, active_faults)],
@@ -152,7 +156,9 @@ def _lay_out_cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
                 "why": f"{edge['from']} before {edge['to']} ({edge['kind']}): {edge.get('why', '')}",
             }
         )
-    nodes = [{"name": name, "x": round(x), "y": round(y), "about": _describe_transaction(graph.nodes[name])} for name, (x, y) in position.items()]
+    nodes = [
+        {"name": name, "x": round(x), "y": round(y), "about": _describe_transaction(graph.nodes[name])} for name, (x, y) in position.items()
+    ]
     return {"title": drawing.title, "size": round(size), "height": round(height), "nodes": nodes, "edges": edges}
 
 

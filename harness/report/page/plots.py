@@ -27,10 +27,10 @@ from bokeh.models import (
 )
 from bokeh.plotting import figure
 
-from splitbrain.harness.history.history import History
-from splitbrain.harness.history.arrays.outline import KINDS
 from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, format_fault_phrase
 from splitbrain.harness.core.util.node_labels import label_nodes
+from splitbrain.harness.history.arrays.outline import KINDS
+from splitbrain.harness.history.history import History
 from splitbrain.harness.report.chart import COLOURS
 from splitbrain.harness.report.failures import isolate_failure
 from splitbrain.harness.report.page.finding import Finding
@@ -122,7 +122,9 @@ def _style_legend(plot: Any) -> None:
         legend.label_text_color = GREY
 
 
-def _plot_faults(faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d) -> Any:
+def _plot_faults(
+    faults: Sequence[FaultInterval], events: Sequence[Event], results: Results, findings: Sequence[Finding], span: Range1d
+) -> Any:
     """Plot one lane each for the run's phases, every kind of fault, and the anomalies."""
     kinds = list(dict.fromkeys(fault.kind for fault in faults))
     lanes = ["findings", *reversed(kinds), "phases"]
@@ -276,4 +278,10 @@ def _plot_panel(panel: Panel, span: Range1d) -> Iterator[Any]:
 
 def _shorten_legend_name(name: str) -> str:
     """Shorten a name for a legend, keeping its end: containers of one service differ only there, and Bokeh merges equal names."""
-    return name if 0 < len(name) <= MAX_LEGEND_CHARS else f"{name[: MAX_LEGEND_CHARS // 2 - 1]}…{name[-MAX_LEGEND_CHARS // 2 :]}" if name else "no name"
+    return (
+        name
+        if 0 < len(name) <= MAX_LEGEND_CHARS
+        else f"{name[: MAX_LEGEND_CHARS // 2 - 1]}…{name[-MAX_LEGEND_CHARS // 2 :]}"
+        if name
+        else "no name"
+    )

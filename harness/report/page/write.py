@@ -11,19 +11,19 @@ from html import escape
 from pathlib import Path
 from typing import Any
 
-from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.check.case import Case
+from splitbrain.harness.core.errors import SetupError
 from splitbrain.harness.core.masking import mask_urls
+from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 from splitbrain.harness.core.util.node_labels import label_nodes, label_nodes_in_data
 from splitbrain.harness.report.failures import has_failed, isolate_failure
 from splitbrain.harness.report.page.faults import FaultRow, build_fault_table
 from splitbrain.harness.report.page.finding import Finding, build_findings
 from splitbrain.harness.report.panel import RunData, collect_panels
 from splitbrain.harness.report.summary import build_summary_parts
-from splitbrain.harness.report.text import format_details, list_next_steps, upgrade_results, format_verdict
+from splitbrain.harness.report.text import format_details, format_verdict, list_next_steps, upgrade_results
 from splitbrain.harness.store.files import read_regular_file, replace_file
 from splitbrain.harness.store.results import Results
-from splitbrain.harness.core.util.formatting import escape_line, escape_lines
 
 PAGE_FILE = "report.html"
 STALE_MTIME = 365 * 86_400 * 11  # earlier than any run, but still representable in a zip file
@@ -91,7 +91,9 @@ def render_page(case: Case, results: Results) -> str:
 
 def _prepare_finding(finding: Finding, results: Results) -> dict[str, Any]:
     """Convert a finding for the template, using the user's node names everywhere except in quoted logs."""
-    shown = {name: _make_printable(label_nodes_in_data(value, results.nodes)) for name, value in finding._asdict().items() if name != "wrote"}
+    shown = {
+        name: _make_printable(label_nodes_in_data(value, results.nodes)) for name, value in finding._asdict().items() if name != "wrote"
+    }
     return {
         **shown,
         "wrote": [(results.nodes.get(line.node, line.node), f"{line.at_s:.1f}", escape_line(line.text)) for line in finding.wrote],

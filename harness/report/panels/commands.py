@@ -9,8 +9,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from splitbrain.harness.check.operator_commands import format_command_name
-from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.clusters.backends.damaged_files import escape_file_name
+from splitbrain.harness.core.util.node_labels import LAST_OUTPUT_MARKER
 from splitbrain.harness.report.panel import Panel, RunData
 
 MAX_LINE_CHARS = 200
@@ -19,7 +19,9 @@ MAX_LINE_CHARS = 200
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a summary line for each command, and a section with their output."""
     if commands := run.results.coverage.get("commands"):
-        yield Panel("Commands", list(summarize_commands(commands)), ["Nothing undoes them:", *format_command_output(commands, run.results.nodes)])
+        yield Panel(
+            "Commands", list(summarize_commands(commands)), ["Nothing undoes them:", *format_command_output(commands, run.results.nodes)]
+        )
 
 
 def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
@@ -37,7 +39,9 @@ def summarize_commands(commands: Sequence[Mapping[str, Any]]) -> Iterator[str]:
 def format_command_output(commands: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Iterator[str]:
     """Yield each command with its output, indented so that it cannot end the enclosing code block."""
     for command in commands:
-        yield f"{command['at_s']:.1f} s  {format_command_name(command)}" + (f", which leaves: {_to_one_line(command['leaves'])}" if command["leaves"] else "")
+        yield f"{command['at_s']:.1f} s  {format_command_name(command)}" + (
+            f", which leaves: {_to_one_line(command['leaves'])}" if command["leaves"] else ""
+        )
         yield from (f"    $ {escape_file_name(line)}" for line in command["run"].strip().splitlines())
         if not command["nodes"]:
             yield f"    no exit code: {_to_one_line(command['why'])}"

@@ -8,17 +8,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.check.operator_commands import COMMAND
 from splitbrain.harness.clusters.backends.damaged_files import DAMAGE_REMAINS, format_damaged_files
-from splitbrain.harness.report.panel import Panel, RunData
+from splitbrain.harness.core.aliases import format_exclusions, format_name_list
 from splitbrain.harness.core.util.formatting import escape_line
+from splitbrain.harness.report.panel import Panel, RunData
 
 
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield a panel with the fault coverage, and a section for files that stay damaged."""
     coverage, nodes = run.results.coverage, run.results.nodes
-    if lines := [*_describe_cluster(coverage), *_describe_fault_kinds(coverage), *_describe_gaps_and_aftermath(coverage), *_describe_test_strength(coverage)]:
+    if lines := [
+        *_describe_cluster(coverage),
+        *_describe_fault_kinds(coverage),
+        *_describe_gaps_and_aftermath(coverage),
+        *_describe_test_strength(coverage),
+    ]:
         yield Panel("Faults", lines)
     if damaged := coverage.get("damaged"):
         files = [f"{nodes.get(node, node)}  {escape_line(name)}" for node, names in damaged.items() for name in names]
@@ -57,7 +62,10 @@ def _describe_gaps_and_aftermath(coverage: Mapping[str, Any]) -> Iterator[str]:
     if unreachable := coverage.get("out_of_reach"):
         yield f"no fault could reach {format_exclusions((each['name'], each['why']) for each in unreachable)}"
     if moved := coverage.get("primary_moved"):
-        yield f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when its fault is over"
+        yield (
+            f"the primary is {format_name_list(moved['now'])} now, and was {format_name_list(moved['before'])}: a failover stays when its "
+            "fault is over"
+        )
     yield from (str(says) for says in coverage.get("idle_lines") or ())
     if damaged := coverage.get("damaged"):
         yield f"{DAMAGE_REMAINS}: {format_damaged_files(damaged)}"

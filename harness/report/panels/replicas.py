@@ -13,7 +13,9 @@ from splitbrain.harness.report.panel import Panel, RunData
 def panel(run: RunData) -> Iterable[Panel]:
     """Yield the convergence summary and plots, unless the nodes could not dump their data."""
     if run.results.convergence:
-        from splitbrain.harness.clusters.replicas.convergence import format_convergence  # imports asyncio, which a file's verdict does not need
+        from splitbrain.harness.clusters.replicas.convergence import (
+            format_convergence,  # imports asyncio, which a file's verdict does not need
+        )
 
         convergence = run.results.convergence  # older runs lack the time series
         held = {node: _to_points(course) for node, course in (convergence.get("held") or {}).items()}

@@ -206,7 +206,9 @@ class Clocks:
         for _ in range(MAX_VERIFY_ATTEMPTS):
             taken = self._claim(found, self._requested_changes(node))  # another harness may have changed the sum
             others = {run for each in taken.values() for run in each.others}
-            mismatch, readings = _compare_clocks({process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids)
+            mismatch, readings = _compare_clocks(
+                {process.pid: Params(*each.value) for process, each in taken.items() if not each.why}, pids
+            )
             if not mismatch:
                 break
         report: dict[str, Any] = {

@@ -14,7 +14,7 @@ import os
 import time
 from typing import Any, NamedTuple
 
-from ..undo.claims import ReleaseResult, ClaimResult
+from ..undo.claims import ClaimResult, ReleaseResult
 from ..undo.kinds import ValueKind, register_kind
 from ..undo.ledger import Ledger
 

@@ -16,7 +16,7 @@ import os
 import struct
 from typing import NamedTuple
 
-from .vdso import VdsoMemory, vdso_address, plan_patch
+from .vdso import VdsoMemory, plan_patch, vdso_address
 
 SYS_CLOCK_GETTIME = {"x86_64": 228, "aarch64": 113}.get(os.uname().machine, 228)  # system call number
 READING_FORMAT = struct.Struct("<qqq")

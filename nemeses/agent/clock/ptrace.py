@@ -110,7 +110,9 @@ class StoppedProcess:
                 # unless `_detach` passes it on.
                 return os.WSTOPSIG(status) if status >> 16 == 0 else 0
             if time.monotonic() > deadline:
-                raise TimeoutError(errno.ETIMEDOUT, f"thread {tid} of process {self.pid} did not stop within {scale_timeout(STOP_TIMEOUT_S):g} s")
+                raise TimeoutError(
+                    errno.ETIMEDOUT, f"thread {tid} of process {self.pid} did not stop within {scale_timeout(STOP_TIMEOUT_S):g} s"
+                )
             time.sleep(0.0001)
 
     def _detach(self) -> None:

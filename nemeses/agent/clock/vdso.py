@@ -31,7 +31,7 @@ from typing import NamedTuple
 
 from ..errors import Refused
 from .ptrace import StoppedProcess
-from .relocate import encode_jump, build_trampoline
+from .relocate import build_trampoline, encode_jump
 from .stubs import BANK_OFFSETS, LIVE_OFFSET, MAGIC_OFFSET, OWNER_OFFSET, native_stub
 
 SYSINFO_EHDR = 33  # the auxiliary vector's key for the vDSO's address
@@ -268,7 +268,11 @@ def _is_hooked(memory: VdsoMemory, plan: PatchPlan) -> bool:
 def read_owner(memory: VdsoMemory, plan: PatchPlan) -> int:
     """Return the owner mark in the stub of this vDSO, or 0 if there is no stub."""
     head = memory.read(plan.stub_at, OWNER_OFFSET + 8)
-    return int(struct.unpack_from("<Q", head, OWNER_OFFSET)[0]) if head[MAGIC_OFFSET : MAGIC_OFFSET + 8] == plan.code[MAGIC_OFFSET : MAGIC_OFFSET + 8] else 0
+    return (
+        int(struct.unpack_from("<Q", head, OWNER_OFFSET)[0])
+        if head[MAGIC_OFFSET : MAGIC_OFFSET + 8] == plan.code[MAGIC_OFFSET : MAGIC_OFFSET + 8]
+        else 0
+    )
 
 
 def active_patch_owner(pid: int) -> int:

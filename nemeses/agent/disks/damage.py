@@ -137,7 +137,9 @@ def _read(damageable: DamageableFiles, path: str, offset: int, size: int) -> byt
         os.close(file)
 
 
-def apply_damage(damageable: DamageableFiles, acts: list[DamageAction], kept: dict[int, bytes], until: float = math.inf) -> list[dict[str, Any]]:
+def apply_damage(
+    damageable: DamageableFiles, acts: list[DamageAction], kept: dict[int, bytes], until: float = math.inf
+) -> list[dict[str, Any]]:
     """Perform the actions and read back their effect. Return {"act", "changed": bits or bytes, "why" on failure} for each.
 
     Files are synced in batches, because each sync takes milliseconds. Actions fail once the deadline `until` (time.monotonic) has passed.

@@ -130,7 +130,9 @@ def _match_components(parts: list[str], pattern: list[str]) -> bool:
         return not parts
     if pattern[0] == "**":
         return any(_match_components(parts[skipped:], pattern[1:]) for skipped in range(len(parts) + 1))
-    return bool(parts) and (parts[0] == pattern[0] or fnmatch.fnmatchcase(parts[0], pattern[0])) and _match_components(parts[1:], pattern[1:])
+    return (
+        bool(parts) and (parts[0] == pattern[0] or fnmatch.fnmatchcase(parts[0], pattern[0])) and _match_components(parts[1:], pattern[1:])
+    )
 
 
 def _is_valid_utf8(path: str) -> bool:

@@ -3,7 +3,7 @@
 They share one manager because they interact. For example, the file that fills a disk must be closed before the disk is remounted, and the
 disk must be filled again afterwards.
 
-Only the cluster can kill and start nodes, so a power loss takes three steps: the `disk` command freezes the nodes and shuts down their
+Only the cluster can kill and start nodes, so a power loss takes three steps: the `inject` command freezes the nodes and shuts down their
 disks, the fault backend kills the nodes, and `disk_revive` remounts the disks and reports what was lost.
 """
 
@@ -30,7 +30,7 @@ NO_VOLUMES_REASON = "the nodes have no file systems of their own: it was not kno
 
 
 class Disks:
-    """Handles the disk commands. Full and slow disks are the only effects that it has to undo (see `Holder` in `effects.py`)."""
+    """Handles the disk commands. Full and slow disks are the only effects that it has to undo (see `EffectManager` in `effects.py`)."""
 
     def __init__(self, ledger: Ledger, pauses: Pauses) -> None:
         self._ledger, self._pauses = ledger, pauses

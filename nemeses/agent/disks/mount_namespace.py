@@ -3,8 +3,8 @@
 On an ssh host, a mount in the host's own namespace would remain if its creator were killed. Services that start meanwhile would also copy
 the mount and keep the device busy. In a separate namespace, the mount disappears when the run's last process exits.
 
-This needs CAP_SYS_ADMIN. The node's supervisor (`keeper.py`), which runs without this package, creates the namespace, and the agent enters
-it through the supervisor's pid.
+This needs CAP_SYS_ADMIN. The node's supervisor (`supervisor.py`), which runs without this package, creates the namespace, and the agent
+enters it through the supervisor's pid.
 """
 
 from __future__ import annotations
@@ -46,7 +46,9 @@ def try_volume(folder: str) -> dict[str, Any]:
     except OSError as error:
         return {"works": False, "why": str(error), "mend": HINT}
     image = os.path.join(folder, loops.image_name(run, "host"))
-    found = volumes.create_volumes({"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True})
+    found = volumes.create_volumes(
+        {"run": run, "nodes": {"host": {"image": image, "mount": mount_point}}, "autoclear": True, "alone": True}
+    )
     if found["works"]:
         with contextlib.suppress(OSError):
             volumes.unmount(mount_point)

@@ -23,7 +23,7 @@ from typing import Any, NamedTuple
 from ..processes.process import namespace
 from .damageable import DamageableFiles, DamageRoot
 from .files import open_folder, walk
-from .mounts import Mount, mount_at, mounts_of, device_location, overlaps, real_path, is_under, find_outside_user
+from .mounts import Mount, device_location, find_outside_user, is_under, mount_at, mounts_of, overlaps, real_path
 from .user_files import find_user_file
 
 PSEUDO_FILE_SYSTEMS = re.compile(
@@ -146,7 +146,9 @@ def _refusal_reason(node: _Node, folder_info: dict[str, Any], mount: Mount) -> s
     names = set(folder_info["names"]) | {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     if names:
         first = sorted(names)
-        return f", shared with {', '.join(first[:MAX_LISTED])}" + (f" and {len(first) - MAX_LISTED} more" if len(first) > MAX_LISTED else "")
+        return f", shared with {', '.join(first[:MAX_LISTED])}" + (
+            f" and {len(first) - MAX_LISTED} more" if len(first) > MAX_LISTED else ""
+        )
     if folder_info["why"]:
         return f", {folder_info['why']}"
     if NETWORK_FILE_SYSTEMS.fullmatch(mount.kind):

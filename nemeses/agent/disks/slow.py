@@ -15,7 +15,7 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from ..limits.cgroups import NodeGroups, read, find_hierarchy
+from ..limits.cgroups import NodeGroups, find_hierarchy, read
 from ..limits.group_values import group_key
 from ..processes.process import node_processes
 from ..undo.claims import Claims, ReleaseSummary, summarize_release

@@ -22,7 +22,9 @@ USER_EXTENSIONS = re.compile(
     r"|lua|r|jl|sh|bash|ps1|bat|tf|html?|s?css|less|md|rst|adoc|tex|docx?|od[tsp]|xlsx?|csv|pptx?|pdf|jpe?g|png|gif|heic|svg|webp|mp[34]|mov)"
 )
 UPPERCASE_EXTENSIONS = re.compile(r"(?s).*\.(JPE?G|PNG|HEIC|CR2|NEF|DNG|RAW|MOV|MP4|PDF|DOCX?|XLSX?|PPTX?)")  # not .CSV, which MySQL uses
-TOP_LEVEL_EXTENSIONS = re.compile(r"(?s).*\.(txt|rtf|epub|zip|rar|7z|np[yz]|h5|parquet|feather|ya?ml)")  # databases have some of these in subfolders
+TOP_LEVEL_EXTENSIONS = re.compile(
+    r"(?s).*\.(txt|rtf|epub|zip|rar|7z|np[yz]|h5|parquet|feather|ya?ml)"
+)  # databases have some of these in subfolders
 MAX_FILES_SCANNED = 5000
 
 
@@ -36,7 +38,15 @@ def find_user_file(fd: int, excluded: Collection[str] = (), of_host: bool = Fals
             return name
     for number, (path, _) in enumerate(walk(fd, ".", excluded)):
         name = os.path.basename(path)
-        if any(pattern.fullmatch(name) for pattern in (USER_FILE_NAMES, USER_EXTENSIONS, UPPERCASE_EXTENSIONS, *([TOP_LEVEL_EXTENSIONS] if of_host and name == path else []))):
+        if any(
+            pattern.fullmatch(name)
+            for pattern in (
+                USER_FILE_NAMES,
+                USER_EXTENSIONS,
+                UPPERCASE_EXTENSIONS,
+                *([TOP_LEVEL_EXTENSIONS] if of_host and name == path else []),
+            )
+        ):
             return path
         if number >= MAX_FILES_SCANNED:
             break

@@ -11,7 +11,7 @@ import contextlib
 import json
 
 from .mount_namespace import try_volume
-from .volumes import remove_volumes, create_volumes
+from .volumes import create_volumes, remove_volumes
 
 
 def main(arguments: list[str]) -> int:

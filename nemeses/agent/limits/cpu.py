@@ -1,7 +1,7 @@
 """Limits a node's processes to a few percent of one CPU.
 
 A slow node can do more harm than a dead one: it keeps its leases, answers some calls, and is late for all others. The limit is a control
-group's quota where possible (`cgroups.py`); otherwise the processes are repeatedly stopped and continued (`cpu_turns.py`).
+group's quota where possible (`cgroups.py`); otherwise the processes are repeatedly stopped and continued (`duty_cycle.py`).
 
 The limit is verified by running a busy process under it and measuring its share. It counts as exercised if the group was throttled, or if
 the stop-and-continue cycle ran until the end.
@@ -16,9 +16,9 @@ from typing import Any
 from ..processes.process import Process, identify_process
 from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.ledger import Ledger
-from .cgroups import NodeGroups, read, find_hierarchy
+from .cgroups import NodeGroups, find_hierarchy, read
 from .duty_cycle import CYCLE_S, SignalThrottle
-from .group_values import PERIOD_US, ancestor_cpu_share, share_of, group_key
+from .group_values import PERIOD_US, ancestor_cpu_share, group_key, share_of
 from .limits import Limit
 
 WINDOW_PERIODS = 6

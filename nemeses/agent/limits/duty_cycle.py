@@ -130,7 +130,10 @@ class SignalThrottle:
 def continue_process(key: str, how: Any) -> None:
     """Continue a throttled process, unless it is gone or a run has paused it. `how` is the location of the shared record."""
     pid, started = (int(word) for word in key.split(":"))
-    if identify_process(pid) == Process(pid, started) and not SharedRecord(str(how or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]:
+    if (
+        identify_process(pid) == Process(pid, started)
+        and not SharedRecord(str(how or "")).read()["things"].get(f"stop {key}", {"by": ()})["by"]
+    ):
         try:
             os.kill(pid, signal.SIGCONT)
         except ProcessLookupError:

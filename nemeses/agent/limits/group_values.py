@@ -14,7 +14,7 @@ from typing import Any
 
 from ..processes.values import ProcessValue, process_from_key
 from ..undo.kinds import ValueKind, register_kind
-from .cgroups import ALL, Hierarchy, group_of, move_to_group, read, find_hierarchy, write
+from .cgroups import ALL, Hierarchy, find_hierarchy, group_of, move_to_group, read, write
 
 PERIOD_US, MIN_QUOTA_US, MAX_PERIOD_US = 20_000, 1_000, 1_000_000  # Linux allows no quota below 1 ms and no period above 1 s
 MEMORY_FILES = {1: ("memory.limit_in_bytes", "memory.memsw.limit_in_bytes"), 2: ("memory.max", "memory.swap.max")}

@@ -16,8 +16,8 @@ from ..processes.values import process_key
 from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.kinds import KINDS
 from ..undo.ledger import Ledger
-from .cgroups import NodeGroups, read, find_hierarchy
-from .group_values import parse_memory_limit, group_key
+from .cgroups import NodeGroups, find_hierarchy, read
+from .group_values import group_key, parse_memory_limit
 from .limits import Limit
 from .rlimits import mechanism as prlimit_mechanism
 from .rlimits import read_rlimit
@@ -64,7 +64,10 @@ class MemoryHeadroom(Limit):
         taken = self._claims.acquire("memory", {where: known[2]}).get(where)
         if taken is None:
             raise OSError("it has just ended")
-        original_limit, actual_limit = parse_memory_limit(taken.was[1]) if taken.was else 0, parse_memory_limit(KINDS["memory"].read(where)[1])
+        original_limit, actual_limit = (
+            parse_memory_limit(taken.was[1]) if taken.was else 0,
+            parse_memory_limit(KINDS["memory"].read(where)[1]),
+        )
         why = taken.why or ("" if actual_limit <= known[2] else f"the limit reads back as {actual_limit:.0f}")
         if not why and original_limit <= known[2]:
             why = f"its own limit of {original_limit / 1e6:.0f} MB is already that strict: ask for less"

@@ -11,8 +11,8 @@ import os
 import resource
 from typing import Any
 
-from ..processes.trial_child import sleeping_child
 from ..processes.process import identify_process
+from ..processes.trial_child import sleeping_child
 from ..processes.values import ProcessValue, process_from_key
 from ..undo.kinds import register_kind
 

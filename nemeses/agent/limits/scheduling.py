@@ -14,8 +14,8 @@ import random
 import time
 from typing import Any
 
-from ..processes.trial_child import sleeping_child
 from ..processes.process import Process
+from ..processes.trial_child import sleeping_child
 from ..processes.values import ProcessValue, process_from_key, process_key
 from ..undo.claims import ReleaseSummary, summarize_release
 from ..undo.kinds import Entry, register_kind

@@ -14,7 +14,7 @@ from ..network.nft import NftError
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
 from .blackhole import BlackholeRules, host_rules_unavailable_reason
-from .receiver_table import SshConnection, InetTable
+from .receiver_table import InetTable, SshConnection
 
 SSH_CONNECTION_VARIABLE = "SPLITBRAIN_SSH"  # environment variable with the agent's own ssh connection, as in SSH_CONNECTION
 

@@ -99,7 +99,11 @@ def remove_leftover_rules(netns: str, of_others: Iterable[AddressPair]) -> list[
     except OSError:  # no such namespace, or no policy rules: then there are none of ours
         return []
     moved = _reordered_families(rules)
-    found = {rule.source for rule in rules if rule.priority == BLOCK_PREFERENCE and rule.action == BLACKHOLE and rule.source and rule.family in moved}
+    found = {
+        rule.source
+        for rule in rules
+        if rule.priority == BLOCK_PREFERENCE and rule.action == BLACKHOLE and rule.source and rule.family in moved
+    }
     needed = {source for source, destination in of_others if destination in own}
     for source in found - needed:
         remove_rule(netns, source)
@@ -243,7 +247,9 @@ class ArrivalCounter:
 
 def _addresses(data: bytes) -> tuple[str, str]:
     if data[0] >> 4 == 6:
-        return normalize_address(socket.inet_ntop(socket.AF_INET6, data[8:24])), normalize_address(socket.inet_ntop(socket.AF_INET6, data[24:40]))
+        return normalize_address(socket.inet_ntop(socket.AF_INET6, data[8:24])), normalize_address(
+            socket.inet_ntop(socket.AF_INET6, data[24:40])
+        )
     return socket.inet_ntop(socket.AF_INET, data[12:16]), socket.inet_ntop(socket.AF_INET, data[16:20])
 
 

@@ -88,7 +88,8 @@ class BridgeTable:
         """Return the number of packets dropped for each pair since the last `set_blocked`."""
         try:
             return {
-                (normalize_address(source), normalize_address(destination)): packets for (source, destination), packets in nft_elements.read_counts(self.name).items()
+                (normalize_address(source), normalize_address(destination)): packets
+                for (source, destination), packets in nft_elements.read_counts(self.name).items()
             }
         except (OSError, KeyError):
             pass  # netlink failed: the nft program either succeeds or explains the problem

@@ -239,7 +239,9 @@ class Cuts:
         mine = [(network, normalize_address(address)) for network, address in ours["addresses"]]
         others = [(network, normalize_address(address)) for network, address in theirs["addresses"]]
         address_pairs = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
-        paths = [ProbePath(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)]
+        paths = [
+            ProbePath(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)
+        ]
         return Link(
             source, destination, tuple((a, b) for a, b, _ in address_pairs), tuple(paths if ours["netns"] and theirs["netns"] else ()), ""
         )
@@ -312,7 +314,12 @@ class Cuts:
         self._probes.clear()
 
     def _link_evidence(
-        self, link: Link, installed_pairs: set[AddressPair], before: set[ProbePath], after: set[ProbePath], still_delivered: dict[AddressPair, str]
+        self,
+        link: Link,
+        installed_pairs: set[AddressPair],
+        before: set[ProbePath],
+        after: set[ProbePath],
+        still_delivered: dict[AddressPair, str],
     ) -> dict[str, Any]:
         pair: dict[str, Any] = {"src": link.source, "dst": link.destination}
         if link.waits:

@@ -80,7 +80,7 @@ class _Blocked(NamedTuple):
 
 
 class Dns:
-    """Manages the DNS faults of one run."""
+    """Manages the DNS_PORT faults of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
@@ -90,7 +90,7 @@ class Dns:
         self.own_host = False  # the node is an ssh host, so its namespace is ours ("")
 
     def block(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Drop DNS answers to these nodes, and return the evidence (see `plane.py`)."""
+        """Drop DNS_PORT answers to these nodes, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         self._faults[token] = (set(places), start)
         results, reasons = {}, []
@@ -103,7 +103,7 @@ class Dns:
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def _block(self, node: str, place: dict[str, Any]) -> tuple[str, str]:
-        """Drop DNS answers to one node. Return (the reason for a failure or "", the kind of proof)."""
+        """Drop DNS_PORT answers to one node. Return (the reason for a failure or "", the kind of proof)."""
         netns = place["netns"]
         if not netns and not self.own_host:
             return f"{node} has no network namespace now", "none"

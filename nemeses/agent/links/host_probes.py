@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ..network.nft import normalize_address
-from ..network.packet_sockets import SO_MARK, BYPASS_MARK
+from ..network.packet_sockets import BYPASS_MARK, SO_MARK
 
 ROUNDS, ROUND_INTERVAL_S = 3, 0.008  # the first packet may wait for address resolution
 
@@ -35,7 +35,9 @@ class HostProbes:
             sock = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM)
             sock.setblocking(False)
             try:
-                sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)  # bypass degraded links, so that a missing probe means a blocked link
+                sock.setsockopt(
+                    socket.SOL_SOCKET, SO_MARK, BYPASS_MARK
+                )  # bypass degraded links, so that a missing probe means a blocked link
                 sock.bind((address, 0))
                 self._sockets[address] = sock
             except OSError as error:

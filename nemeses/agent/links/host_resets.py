@@ -16,11 +16,11 @@ from typing import Any
 
 from ..network.frames import ETHERNET_HEADER_SIZE
 from ..network.nft import normalize_address
-from ..network.packet_sockets import SO_MARK, BYPASS_MARK
+from ..network.packet_sockets import BYPASS_MARK, SO_MARK
 from ..network.ports import Port
 from ..network.routes import route_to
 from .receiver_table import parse_connection
-from .resets import CONNECT_TIMEOUT_S, EMPTY_VNET_HEADER, TcpConnection, ResetExchange, established_connections
+from .resets import CONNECT_TIMEOUT_S, EMPTY_VNET_HEADER, ResetExchange, TcpConnection, established_connections
 
 
 class HostResetExchange(ResetExchange):
@@ -47,7 +47,9 @@ class HostResetExchange(ResetExchange):
 
     def _send(self, writers: dict[int, socket.socket], end: TcpConnection, frame: bytes) -> None:
         with contextlib.suppress(OSError):  # without a route there are no connections either
-            self._raw[socket.AF_INET6 if ":" in end.own else socket.AF_INET].sendto(frame[len(EMPTY_VNET_HEADER) + ETHERNET_HEADER_SIZE :], (end.own, 0))
+            self._raw[socket.AF_INET6 if ":" in end.own else socket.AF_INET].sendto(
+                frame[len(EMPTY_VNET_HEADER) + ETHERNET_HEADER_SIZE :], (end.own, 0)
+            )
 
 
 class HostResets:

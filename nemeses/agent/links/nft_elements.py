@@ -87,7 +87,9 @@ def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush
         elements = b""
         for pair in sorted(family_pairs):
             key = b"".join(socket.inet_pton(family, address) for address in pair)
-            body = _encode_attribute(KEY | NESTED, _encode_attribute(1, key)) + _encode_attribute(TIMEOUT, struct.pack(">Q", int(lease_s * 1000)))
+            body = _encode_attribute(KEY | NESTED, _encode_attribute(1, key)) + _encode_attribute(
+                TIMEOUT, struct.pack(">Q", int(lease_s * 1000))
+            )
             elements += _encode_attribute(1 | NESTED, body)
         for name in names if elements else ():
             body = _set_attributes(table, name) + _encode_attribute(ELEMENTS | NESTED, elements)

@@ -76,7 +76,9 @@ class OtherHarnesses:
         while True:
             dropped = self._claims.announced(DROPPED_TOPIC)
             pending = {
-                pair: run for pair, run in self._runs_by_pair(DEGRADED_TOPIC).items() if pair in wanted and list(pair) not in dropped.get(run, [])
+                pair: run
+                for pair, run in self._runs_by_pair(DEGRADED_TOPIC).items()
+                if pair in wanted and list(pair) not in dropped.get(run, [])
             }
             if not pending or time.monotonic() > until:
                 return pending

@@ -17,10 +17,10 @@ import time
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, NamedTuple
 
-from ..network.frames import ETHERNET_HEADER_SIZE, frame_addresses, checksum
+from ..network.frames import ETHERNET_HEADER_SIZE, checksum, frame_addresses
 from ..network.netns import in_netns
 from ..network.nft import AddressPair, normalize_address
-from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, tcp_source_filter, pack_address, packet_socket
+from ..network.packet_sockets import ETH_P_ALL, attach_filter, bind_to, pack_address, packet_socket, tcp_source_filter
 from ..network.ports import Port, ports_of
 
 ESTABLISHED = "01"

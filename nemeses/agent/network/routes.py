@@ -10,7 +10,7 @@ import socket
 import struct
 from typing import NamedTuple
 
-from .ports import MAX_REPLY_BYTES, GET_LINK, IFLA_NAME, parse_attributes, netlink_dump
+from .ports import GET_LINK, IFLA_NAME, MAX_REPLY_BYTES, netlink_dump, parse_attributes
 
 GET_ROUTE, REQUEST, ERROR = 26, 0x1, 2
 DESTINATION, SOURCE, OUT = 1, 2, 4

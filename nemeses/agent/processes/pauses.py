@@ -16,8 +16,8 @@ from typing import Any, NamedTuple
 from ..busy import scale_timeout
 from ..undo.kinds import Entry, register_kind
 from ..undo.ledger import Ledger
+from .process import Process, is_stopped, is_stopped_by_signal, node_processes, unread_bytes
 from .trial_child import sleeping_child
-from .process import Process, is_stopped_by_signal, node_processes, is_stopped, unread_bytes
 from .values import ProcessValue, process_from_key, process_key
 
 STOP_TIMEOUT_S = 2.0
@@ -45,7 +45,7 @@ class StoppedState(ProcessValue):
         return True
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """Return whether the owner had stopped the process. A stop by our own CPU throttle (`cpu_turns.py`) does not count."""
+        """Return whether the owner had stopped the process. A stop by our own CPU throttle (`duty_cycle.py`) does not count."""
         return now and f"turns {where}" not in entries
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
@@ -85,7 +85,9 @@ class Pauses:
                 running = running or any(process not in paused[node] or not is_stopped(process.pid) for process in found)
                 self._stop(found, paused[node])  # a process may have forked meanwhile; the next pass finds the child
                 if any(self._claims.other_claimants("turns", process_key(process)) for process in found):
-                    min_wait_s = FOREIGN_THROTTLE_WAIT_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
+                    min_wait_s = (
+                        FOREIGN_THROTTLE_WAIT_S  # another harness's CPU throttle keeps continuing the process until it sees our claim
+                    )
             if running:
                 time.sleep(POLL_INTERVAL_S)
         results = {node: self._verify(node, processes) for node, processes in paused.items()}

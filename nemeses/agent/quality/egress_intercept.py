@@ -5,7 +5,7 @@ traffic are unaffected. This uses nft's egress hook (Linux 5.16) with expiring e
 recorded in the ledger.
 
 Never redirected are the harness's ssh connections (of all hosts, in both directions), neighbour discovery, and packets with the mark
-`PASS`: the forwarder's own frames, and baseline probes.
+`BYPASS_MARK`: the forwarder's own frames, and baseline probes.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from ..network.packet_sockets import BYPASS_MARK, pack_address
 from ..network.ports import Port
 from ..undo.changes import UNDO_FUNCTIONS
 from ..undo.ledger import Ledger
-from .tc_intercept import TcInterceptor, attribute, make_sink, add_redirect_filter, sink_name
+from .tc_intercept import TcInterceptor, add_redirect_filter, attribute, make_sink, sink_name
 
 TRIAL_PAIR = ("192.0.2.1", "192.0.2.2")  # reserved for documentation, so intercepting them affects nobody
 LOOPBACK = Port("lo", 1, b"")
@@ -148,7 +148,13 @@ def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int
         for i in range(0, len(address), 4):
             steps += [(BPF_LD_WORD, "", "", at + i), (BPF_JEQ, "", "no", int.from_bytes(address[i : i + 4], "big"))]
     if is_ipv6:  # do not match ICMPv6 (58) neighbour solicitations (135) and advertisements (136)
-        steps += [(BPF_LD_BYTE, "", "", 20), (BPF_JEQ, "", "tcp", 58), (BPF_LD_BYTE, "", "", 54), (BPF_JEQ, "no", "", 135), (BPF_JEQ, "no", "yes", 136)]
+        steps += [
+            (BPF_LD_BYTE, "", "", 20),
+            (BPF_JEQ, "", "tcp", 58),
+            (BPF_LD_BYTE, "", "", 54),
+            (BPF_JEQ, "no", "", 135),
+            (BPF_JEQ, "no", "yes", 136),
+        ]
     tcp = len(steps)
     steps += [(BPF_LD_BYTE, "", "", 20 if is_ipv6 else 23), (BPF_JEQ, "", "yes", 6)]
     steps += [(BPF_LD_WORD, "", "", 54)] if is_ipv6 else [(BPF_LD_HEADER_LENGTH, "", "", 14), (BPF_LD_WORD_INDEXED, "", "", 14)]
@@ -161,7 +167,9 @@ def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int
     )
 
 
-def choose_interceptor(run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]) -> tuple[NftEgressInterceptor | TcEgressInterceptor | None, str]:
+def choose_interceptor(
+    run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]
+) -> tuple[NftEgressInterceptor | TcEgressInterceptor | None, str]:
     """Return (the first interceptor that works on this host or None, why the better ones do not work or "")."""
     refused: list[str] = []
     interceptors = (NftEgressInterceptor(run, lease_s, ledger, keep), TcEgressInterceptor(run, ledger, keep))

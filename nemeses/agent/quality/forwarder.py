@@ -1,8 +1,8 @@
 """The forwarder: a process that reads the frames of degraded links on the sender's port, degrades them, and injects them on the receiver's.
 
 It works on kernels without netem. It is a separate process so that packets and the agent's main loop never wait for each other. The
-original frames must be intercepted (`nft_hold.py`, `tc_hold.py`, `egress_hold.py`), or each would arrive twice. When its pipe to the agent
-closes, the forwarder removes the interception and exits.
+original frames must be intercepted (`nft_intercept.py`, `tc_intercept.py`, `egress_intercept.py`), or each would arrive twice. When its
+pipe to the agent closes, the forwarder removes the interception and exits.
 
 Commands and replies are JSON lines:
 

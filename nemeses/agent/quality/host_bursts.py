@@ -1,9 +1,9 @@
 """Probe bursts between ssh hosts: one host's agent sends, another's checks what arrived, and the harness combines the results.
 
 `measure.py` needs both ends of a path and a single clock, but machines have separate agents and clocks. So each burst includes baseline
-probes with the mark `PASS`, which bypass our degraded links. The fastest of them gives the clock difference plus the normal delay, and that
-is subtracted from the others. Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our ports,
-that is reported. The commands call a burst a "train".
+probes with the mark `BYPASS_MARK`, which bypass our degraded links. The fastest of them gives the clock difference plus the normal delay,
+and that is subtracted from the others. Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our
+ports, that is reported. The commands call a burst a "train".
 """
 
 from __future__ import annotations
@@ -15,8 +15,20 @@ import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from ..network.packet_sockets import SO_MARK, BYPASS_MARK
-from .measure import PROBE_INTERVAL_S, GRACE_S, PROBE_HEADER, Arrivals, Burst, open_probe_socket, is_conclusive, describe_mismatch, describe_unhealthy, transmission_time_s, burst_for
+from ..network.packet_sockets import BYPASS_MARK, SO_MARK
+from .measure import (
+    GRACE_S,
+    PROBE_HEADER,
+    PROBE_INTERVAL_S,
+    Arrivals,
+    Burst,
+    burst_for,
+    describe_mismatch,
+    describe_unhealthy,
+    is_conclusive,
+    open_probe_socket,
+    transmission_time_s,
+)
 from .quality import Quality, parse_quality
 
 TIMESTAMP = 35  # SO_TIMESTAMPNS
@@ -102,7 +114,8 @@ class HostBursts:
         self._close(nonce)
         return {
             "paths": [
-                [index, check_burst(description, quality, sent, came.get(index, ()), whole)] for index, quality, sent, description in requests
+                [index, check_burst(description, quality, sent, came.get(index, ()), whole)]
+                for index, quality, sent, description in requests
             ]
         }
 
@@ -135,7 +148,9 @@ def _receive(ready: socket.socket, nonce: bytes, received: dict[int, list[Receiv
             continue
         mark, index, number, sent_at = PROBE_HEADER.unpack_from(data)
         if mark == nonce:
-            received.setdefault(index, []).append(ReceivedProbe(number, sent_at, at[0] + at[1] / 1e9, not data[PROBE_HEADER.size :].strip(b"\x55")))
+            received.setdefault(index, []).append(
+                ReceivedProbe(number, sent_at, at[0] + at[1] / 1e9, not data[PROBE_HEADER.size :].strip(b"\x55"))
+            )
 
 
 def _is_complete(received: Sequence[ReceivedProbe], quality: Quality, sent: int) -> bool:

@@ -16,9 +16,9 @@ from ..links.receiver_table import SshConnection
 from ..network.nft import AddressPair
 from ..network.ports import Port
 from ..undo.ledger import Ledger
-from .egress_intercept import BPF_ACTIONS, BPF_LENGTH, BPF_PROGRAM, BPF_JEQ, BPF_RET, SKB_MARK, BPF_LD_WORD, NftEgressInterceptor
+from .egress_intercept import BPF_ACTIONS, BPF_JEQ, BPF_LD_WORD, BPF_LENGTH, BPF_PROGRAM, BPF_RET, SKB_MARK, NftEgressInterceptor
 from .netem import Netem
-from .tc_intercept import FIRST_PREFERENCE, attribute, open_port, add_redirect_filter, sink_name
+from .tc_intercept import FIRST_PREFERENCE, add_redirect_filter, attribute, open_port, sink_name
 from .userspace import DegradedLink
 
 IFB_MARK = 0x5C

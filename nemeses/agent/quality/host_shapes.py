@@ -20,7 +20,7 @@ from .egress_intercept import choose_interceptor
 from .host_netem import HostNetem
 from .mechanisms import PERMISSION_HINT, for_all_effects, netem_mechanism, packet_socket_error
 from .netem_fallback import NetemWithFallback
-from .shapes import ShapingMechanism, Shapes
+from .shapes import Shapes, ShapingMechanism
 from .tc_intercept import SINK_PREFIX, sink_name
 from .userspace import UserspaceShaper
 
@@ -58,7 +58,9 @@ class HostLinks(Shapes):
 
     def _update_nodes(self, places: dict[str, Any]) -> None:
         self._places.update(places)
-        every = {node: [normalize_address(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()}
+        every = {
+            node: [normalize_address(address) for _, address in place["addresses"] if can_probe(address)] for node, place in places.items()
+        }
         routes = {address: _route(address) for addresses in every.values() for address in addresses}
         own = [address for address, route in routes.items() if isinstance(route, Route) and route.own]
         for address in routes.keys() - set(own):  # the interface may depend on the source address: use the one that peers use

@@ -12,7 +12,7 @@ import struct
 
 from ..links import dns
 from ..network.nft import NftError, run_nft
-from ..network.ports import parse_attributes, netlink_dump, list_interfaces
+from ..network.ports import list_interfaces, netlink_dump, parse_attributes
 from . import egress_intercept, netem
 from .nft_intercept import remove_table
 from .tc_intercept import EGRESS, GET_FILTER, PROTOCOL, U32_ACTIONS, drop_filter, remove_sink, sink_name

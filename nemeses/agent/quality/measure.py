@@ -192,7 +192,10 @@ def measure(wanted: dict[ProbePath, Quality]) -> tuple[dict[ProbePath, Measureme
 
 
 def _exchange(
-    paths: list[ProbePath], sockets: dict[tuple[str, str], socket.socket], arrivals: dict[ProbePath, Arrivals], wanted: dict[ProbePath, Quality]
+    paths: list[ProbePath],
+    sockets: dict[tuple[str, str], socket.socket],
+    arrivals: dict[ProbePath, Arrivals],
+    wanted: dict[ProbePath, Quality],
 ) -> None:
     if not paths:
         return

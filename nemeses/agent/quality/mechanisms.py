@@ -37,7 +37,9 @@ def choose_shapes(
         )
     if fallback is None:
         return None, for_all_effects({"works": False, "why": f"{netem_error}; {why}", "mend": hint})
-    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), for_all_effects({"name": fallback.mechanism, "works": True, "why": netem_error})
+    return Shapes(fallback, cut_now, OtherHarnesses(ledger.claims)), for_all_effects(
+        {"name": fallback.mechanism, "works": True, "why": netem_error}
+    )
 
 
 def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> tuple[UserspaceShaper | None, str, str]:

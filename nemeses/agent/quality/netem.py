@@ -4,8 +4,8 @@ Where it is available, netem is the most accurate and cheapest mechanism. It is 
 own interface would tell the sender's TCP about each loss. An htb qdisc gives each pair its own class and leaves other packets alone. This
 needs the tc program, and a port on which nobody else has installed a qdisc.
 
-Each effect is tried out before any node is touched (`netem_trial.py`), and measured on each link. If Linux refuses any queue of a port, all
-of that port's queues are removed and `netem_first.py` switches to another mechanism.
+Each effect is tried out before any node is touched (`netem_preflight.py`), and measured on each link. If Linux refuses any queue of a port,
+all of that port's queues are removed and `netem_fallback.py` switches to another mechanism.
 """
 
 from __future__ import annotations

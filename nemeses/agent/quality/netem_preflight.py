@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from ..network.netns import CLONE_NEWNET
 from ..network.ports import Port
 from ..network.probe import ProbePath
-from .measure import measure, describe_mismatch, burst_for
+from .measure import burst_for, describe_mismatch, measure
 from .quality import Quality
 from .userspace import DegradedLink
 

@@ -12,12 +12,12 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, Protocol
 
-from ..links.cuts import is_verified, down_node_message
+from ..links.cuts import down_node_message, is_verified
 from ..links.other_harnesses import OtherHarnesses
 from ..network.nft import AddressPair, NftError, normalize_address
 from ..network.ports import Port, no_port_error, ports_of
 from ..network.probe import ProbePath, can_probe
-from .measure import is_conclusive, measure, describe_mismatch, describe_unhealthy, burst_for
+from .measure import burst_for, describe_mismatch, describe_unhealthy, is_conclusive, measure
 from .quality import Quality, combine_qualities, parse_quality
 from .userspace import DegradedLink
 
@@ -136,7 +136,9 @@ class Shapes:
             dict.fromkeys([path for path in paths if (path.source, path.destination) not in self._all_blocked()], Quality())
         )
         reasons = [describe_unhealthy(f"{path.source} to {path.destination}", found) for path, found in measurements.items()]
-        expected_counters = {COUNTER_BY_EFFECT[name] for name, value in shape.quality._asdict().items() if value and name in COUNTER_BY_EFFECT}
+        expected_counters = {
+            COUNTER_BY_EFFECT[name] for name, value in shape.quality._asdict().items() if value and name in COUNTER_BY_EFFECT
+        }
         exercised = any(pair["packets"].get(name) for pair in results for name in expected_counters) and not interruption
         evidence: dict[str, Any] = {
             "exercised": exercised,

@@ -66,7 +66,9 @@ def add_redirect_filter(kind: str, options: bytes, at: int, index: int, preferen
     mirred = struct.pack("=IIiiiiI", 0, 0, STOLEN, 0, 0, EGRESS_REDIRECT, sink)
     action = attribute(1, b"mirred\0") + attribute(2 | NESTED, attribute(2, mirred))
     options += attribute(at | NESTED, attribute(1 | NESTED, action))
-    body = _tc_message(index, 0, EGRESS, _filter_info(preference, size)) + attribute(1, kind.encode() + b"\0") + attribute(2 | NESTED, options)
+    body = (
+        _tc_message(index, 0, EGRESS, _filter_info(preference, size)) + attribute(1, kind.encode() + b"\0") + attribute(2 | NESTED, options)
+    )
     _send_request(NEW_FILTER, CREATE | EXCLUSIVE, body)
 
 

@@ -11,7 +11,7 @@ value directly, but adds a claim to the shared record (`shared_record.py`). The 
 
 Invariant. The entry is saved before the value is written. So wherever an agent is killed, the value is either `was` or in `ours`, and any
 other process can restore it. Any third value must have been set by the owner, and becomes the new original. Kinds for which that conclusion
-does not hold opt out (`Kind.watched`).
+does not hold opt out (`ValueKind.watched`).
 
 Example, with a CPU quota of 100 %:
 

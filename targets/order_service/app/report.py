@@ -53,6 +53,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def report(message: Message, deadline: float) -> dict[str, Any]:
         found = await fetch_checksums(node)
-        return {"databases": {name: len(found.get(name, {})) for name in node.replicas.peers if name in found}, "apart": differing_offers(found)}
+        return {
+            "databases": {name: len(found.get(name, {})) for name in node.replicas.peers if name in found},
+            "apart": differing_offers(found),
+        }
 
     node.client_ops["report"] = report

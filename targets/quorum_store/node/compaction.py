@@ -69,7 +69,7 @@ class Compaction(Log):
         self.foreign = self.foreign or (len(cell) == 2 and cell[0] not in self.cells.states)
 
     def recover(self) -> tuple[int, int]:
-        """Read the segments that the manifest names and the logs after them, and remove all other files. Raise `Damaged`."""
+        """Read the segments that the manifest names and the logs after them, and remove all other files. Raise `CorruptData`."""
         self.disk.sync_names()  # the manifest's name must be synced before files that it no longer names are removed
         names = self.disk.names()
         segments, first = self.manifest() if MANIFEST in names else ([], LOG)

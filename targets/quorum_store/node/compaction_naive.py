@@ -13,7 +13,7 @@ from splitbrain.targets.quorum_runtime.durable import MANIFEST, encode_line
 from splitbrain.targets.quorum_runtime.node import Node
 
 from .compaction import Compaction, start_compaction
-from .segments import Table, encode, decode_partial
+from .segments import Table, decode_partial, encode
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:

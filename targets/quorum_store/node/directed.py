@@ -1,9 +1,9 @@
 """A directed node: commands control its messages, background work and clock, so that a test can produce one exact order of events.
 
 An anomaly that needs five messages in one order may not appear in a day of random faults. A model checker finds that order, and real nodes
-replay it message by message (`directing.py`). Every message between nodes passes through `replicas.reach` or `replicas.once`. This pattern
-is installed last, so it intercepts the messages of all others. Client requests are numbered from 1, and the messages that they cause carry
-their number.
+replay it message by message (`step_runner.py`). Every message between nodes passes through `replicas.reach` or `replicas.once`. This
+pattern is installed last, so it intercepts the messages of all others. Client requests are numbered from 1, and the messages that they
+cause carry their number.
 
 The commands are client operations:
 

@@ -1,7 +1,7 @@
 """Sets whose elements can be removed: each element is a last-write-wins cell that says whether it is present.
 
 A removal is stored as a tombstone, which must be kept as long as a replica that missed it may return; otherwise the element comes back
-(tombstones.py). The elements of a set are stored on the same nodes (`place_of`), so one request to R replicas returns the whole set.
+(tombstones.py). The elements of a set are stored on the same nodes (`partition_key`), so one request to R replicas returns the whole set.
 
 Source: DeCandia et al.: Dynamo, SOSP 2007, 4.4 (a shopping cart's deleted items resurface); Cassandra's tombstones.
 """

@@ -31,7 +31,7 @@ def encode(table: Table) -> bytes:
 
 
 def decode(data: bytes, name: str) -> Table:
-    """Return the table of a file. Raise `Damaged` if it is incomplete."""
+    """Return the table of a file. Raise `CorruptData` if it is incomplete."""
     table, ended = decode_partial(data)
     if not ended:
         raise CorruptData(f"{name} is not what was written: {len(table)} cells can be read")

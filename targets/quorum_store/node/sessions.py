@@ -18,7 +18,7 @@ import asyncio
 from typing import Any
 
 from splitbrain.targets.quorum_runtime.node import Message, Node
-from splitbrain.targets.quorum_runtime.quorum import QuorumRequest, Failure
+from splitbrain.targets.quorum_runtime.quorum import Failure, QuorumRequest
 
 from . import kind_lww
 

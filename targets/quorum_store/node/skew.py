@@ -27,7 +27,7 @@ from splitbrain.targets.quorum_runtime.peer import Unreachable
 from splitbrain.targets.quorum_runtime.quorum import Failure, majority
 
 from .fields import interval_field
-from .lines import Timeline, Offset, Measurement
+from .lines import Measurement, Offset, Timeline
 
 MEASURE_INTERVAL_S, MEASURE_TIMEOUT_S = 0.2, 0.4
 MAX_CLIENT_MEASUREMENTS = 100  # number of latest requests whose clients' measurements are used, by majority

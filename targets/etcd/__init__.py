@@ -20,8 +20,8 @@ from splitbrain.harness.core.errors import Definite, Indefinite
 from splitbrain.harness.core.options import Option
 from splitbrain.harness.core.protocols.promise import OBJECTS, TRANSACTIONS, Promise
 from splitbrain.harness.core.protocols.target import Access, Node, Recipe, Service, Site, Wheel
-from splitbrain.targets.etcd import attached
 from splitbrain.targets.database import PASSWORD_OPTION, Database, filter_servers
+from splitbrain.targets.etcd import attached
 from splitbrain.targets.etcd.client import CLIENT_PORT, EtcdClient
 from splitbrain.targets.etcd.coordination import CoordinatingClient
 from splitbrain.targets.etcd.members import EtcdMembers

@@ -1,0 +1,1 @@
+"""What all other packages build on: operations, verdicts, errors, generators, the registry, and the protocols for extensions."""

@@ -1,0 +1,1 @@
+"""The interfaces that authors of targets, workloads, faults and clusters implement."""

@@ -1,0 +1,1 @@
+"""Small helpers with no knowledge of runs or histories: masking, text, timeouts, child processes."""

@@ -1,0 +1,1 @@
+"""Reads large histories directly into NumPy arrays, with compiled kernels."""

@@ -1,0 +1,1 @@
+"""What the clients of PostgreSQL and MariaDB share: statements, schema and TLS negotiation."""
