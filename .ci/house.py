@@ -1,6 +1,6 @@
-"""The house rules that a tool can check: who may import whom, how long a file and a function may be, how a file opens.
+"""The project's own lint rules: no import cycle between files, the length of files and functions, and module docstrings.
 
-Why it exists  rules that nobody checks are broken by the second month; this is called by `./dev lint`.
+`./dev lint` calls this. The layers of packages are checked by import-linter, from pyproject.toml.
 """
 
 from __future__ import annotations
@@ -14,15 +14,7 @@ from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 TOP = Path(__file__).resolve().parent.parent
-ROOMS = ("harness", "checkers", "nemeses", "workloads", "targets", "splitbrain")
-MAY_IMPORT = {
-    "harness": {"harness"},
-    "checkers": {"checkers", "harness"},
-    "nemeses": {"nemeses", "harness"},
-    "workloads": {"workloads", "harness", "checkers"},
-    "targets": {"targets", "harness"},
-    "splitbrain": set(ROOMS),
-}
+PACKAGES = ("harness", "checkers", "nemeses", "workloads", "targets", "splitbrain")
 MAX_FILE, MAX_FUNCTION = 500, 70
 LABELS = {  # files of a kind open with the same labels: people compare them at a glance
     "fault": (r"class \w+:\n(?:.*\n)*?    effect", ("Breaks", "Kinds", "Mechanism", "Proof", "Undone by", "Cannot reach")),
@@ -30,8 +22,8 @@ LABELS = {  # files of a kind open with the same labels: people compare them at 
 FORBIDDEN = re.compile(r"\b(TODO|FIXME|XXX)\b|(^|[^A-Za-z0-9_.])/(work|farm)/")
 
 
-def problems(path: Path) -> list[str]:
-    """What is wrong with one Python file."""
+def find_problems(path: Path) -> list[str]:
+    """Return the violations in one Python file."""
     text = path.read_text()
     where = path.relative_to(TOP)
     found = []
@@ -39,14 +31,15 @@ def problems(path: Path) -> list[str]:
     if lines > MAX_FILE:
         found.append(f"{where}: {lines} lines, {MAX_FILE} at most")
     opening, nodes = _read(path)
-    if text.strip() and not opening and where.parts[0] in ROOMS:
+    if text.strip() and not opening and where.parts[0] in PACKAGES:
         found.append(f"{where}: opens without a paragraph that says why it exists")
     for node in nodes:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             length = (node.end_lineno or node.lineno) - node.lineno + 1
             if length > MAX_FUNCTION:
                 found.append(f"{where}:{node.lineno}: {node.name} has {length} lines, {MAX_FUNCTION} at most")
-        found += [f"{where}:{node.lineno}: {room} may not import {name}" for room, name in _imports(where, node)]
+        elif name := _find_unprefixed_import(node):
+            found.append(f"{where}:{node.lineno}: import {name} as splitbrain.{name}")  # import-linter sees only that spelling
     for number, line in enumerate(text.splitlines(), 1):
         if where.parts[0] != ".ci" and FORBIDDEN.search(line):
             found.append(f"{where}:{number}: left open, or a path of one machine: {line.strip()[:80]}")
@@ -59,7 +52,7 @@ def problems(path: Path) -> list[str]:
 
 @cache
 def _read(path: Path) -> tuple[str, list[ast.stmt]]:
-    """A file's docstring, its functions and its imports."""
+    """Return a file's docstring, its functions and its imports."""
     tree = ast.parse(path.read_text())
     found: list[ast.stmt] = []
     left: list[ast.AST] = [tree]
@@ -73,57 +66,51 @@ def _read(path: Path) -> tuple[str, list[ast.stmt]]:
     return ast.get_docstring(tree) or "", sorted(found, key=lambda node: node.lineno)
 
 
-def _imports(where: Path, node: ast.AST) -> list[tuple[str, str]]:
-    room = where.parts[0]
-    if room not in MAY_IMPORT:
-        return []
-    names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else []
-    if isinstance(node, ast.ImportFrom) and node.module and not node.level:
-        names = [node.module]
-    found = [(where.parts[0], f"{name}: say splitbrain.{name}") for name in names if name.split(".")[0] in MAY_IMPORT and not _below(name)]
-    tops = {name.split(".")[1] for name in names if _below(name)}
-    return found + [(room, top) for top in sorted(tops & set(ROOMS)) if top not in MAY_IMPORT[room]]
+def _find_unprefixed_import(node: ast.Import | ast.ImportFrom) -> str:
+    """Return the module that a statement imports without the `splitbrain.` prefix, or ""."""
+    names = [alias.name for alias in node.names] if isinstance(node, ast.Import) else [] if node.level else [node.module or ""]
+    return next((name for name in names if name.partition(".")[0] in PACKAGES[:-1]), "")
 
 
-def _below(name: str) -> bool:
-    return name.startswith("splitbrain.")
-
-
-def circle(files: list[Path]) -> list[str]:
-    """Files that import each other, if there are any: they can only be read together. Late imports count, and those for types alone."""
+def find_import_cycle(files: list[Path]) -> list[str]:
+    """Return a cycle of files that import each other, if there is one. Imports inside functions or only for types count too."""
     ours = {f"splitbrain.{'.'.join(path.relative_to(TOP).with_suffix('').parts)}".removesuffix(".__init__"): path for path in files}
     try:
-        TopologicalSorter({name: _used(name, path, ours) for name, path in ours.items()}).prepare()
+        TopologicalSorter({name: _find_imports(name, path, ours) for name, path in ours.items()}).prepare()
     except CycleError as error:
         return [f"import each other in a circle: {' <- '.join(error.args[1])}"]
     return []
 
 
-def _used(name: str, path: Path, ours: dict[str, Path]) -> set[str]:
-    """The modules of ours that a file names in its imports."""
+def _find_imports(name: str, path: Path, ours: dict[str, Path]) -> set[str]:
+    """Return the modules of this project that a file imports."""
     used: set[str] = set()
     for node in _read(path)[1]:
         if isinstance(node, ast.Import):
             used |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom):
-            module = _module(path, node)
+            module = _resolve_module(path, node)
             used |= {inner if (inner := f"{module}.{alias.name}") in ours else module for alias in node.names}
     return used & ours.keys() - {name}
 
 
-def _module(path: Path, node: ast.ImportFrom) -> str:
-    """What stands behind `from`, in full: the fault agent's files name each other by dots."""
+def _resolve_module(path: Path, node: ast.ImportFrom) -> str:
+    """Return the absolute name of the module after `from`; the fault agent uses relative imports."""
     if not node.level:
         return node.module or ""
     return ".".join(["splitbrain", *path.parents[node.level - 1].relative_to(TOP).parts, *([node.module] if node.module else [])])
 
 
 def main() -> int:
-    """Print what is wrong; exit 1 if anything is."""
+    """Print the violations; return 1 if there are any."""
     gc.disable()  # it would search a million nodes of syntax trees again and again
-    files = [path for room in (*ROOMS, "testkit", "tests", "bench", "examples", ".ci") for path in sorted((TOP / room).rglob("*.py"))]
-    found = [problem for path in files for problem in problems(path)]
-    found += circle([path for path in files if path.relative_to(TOP).parts[0] in ROOMS[:-1]])
+    files = [
+        path
+        for package in (*PACKAGES, "testkit", "tests", "tools", "bench", "examples", ".ci")
+        for path in sorted((TOP / package).rglob("*.py"))
+    ]
+    found = [problem for path in files for problem in find_problems(path)]
+    found += find_import_cycle([path for path in files if path.relative_to(TOP).parts[0] in PACKAGES[:-1]])
     for problem in found:
         print(problem)
     print(f"house: {len(files)} files, {len(found)} problems")

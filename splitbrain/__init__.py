@@ -1,20 +1,20 @@
-"""The public names, for people who extend Splitbrain or call it from Python: `import splitbrain as sb`.
+"""The public API, for extending Splitbrain or calling it from Python: `import splitbrain as sb`.
 
-Why it exists  a user's file needs only this import, and these names are stable. By purpose:
+Only these names are public and stable. Every module below `splitbrain` is private and may move.
 
     a target     Target, Client, ErrorTable, Result, Definite, Indefinite, Access, Node, Site, Recipe, Wheel, Service, Option, Membership,
-                 Compacted
+                 Compacted; its consistency model: Promise, OBJECTS, TRANSACTIONS; detection in containers: Container, Instance, Survey
     a workload   Workload, WorkloadContext, Completion, Require, CheckerSpec, Op, on_every_node, insist; modules: capabilities, generators
     a fault      Fault, Outcome, View, FaultPlane, ClockChange, proved, undone, Unsupported
-    conditions   what a run must exercise, of a workload: Overlap, ReadAfterWrite, FinalRead; of a fault: Failover, Recovery, Progress,
+    conditions   what a run must exercise, for a workload: Overlap, ReadAfterWrite, FinalRead; for a fault: Failover, Recovery, Progress,
                  Interruption
     a checker    Invariant, Act, Anomaly; for full control Checker, CheckContext, History, Verdict, Model, Seen
-    a format     Format, for histories in a form of your own
-    a report     Panel, RunData: what a report shows beside the verdict
-    tests        run, check: the commands as functions, which return Judged; docs/test-your-project.md
-    errors       UsageError, SetupError: one sentence for the user, with a way out
+    a format     Format, for histories in your own file format
+    a report     Panel, RunData, RunFaults: what a report shows beside the verdict
+    tests        run, check: the commands as functions, which return Judged; see docs/test-your-project.md
+    errors       UsageError, SetupError: one sentence for the user, with a hint
 
-Relies on      lazy loading: importing this loads no other package until a name is used.
+Each name is imported when it is first used, so importing this package is fast.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from splitbrain import forwarding
 if TYPE_CHECKING:
     from splitbrain.checkers.acts import Act as Act
     from splitbrain.checkers.invariant import Invariant as Invariant
+    from splitbrain.harness.check.causes import RunFaults as RunFaults
     from splitbrain.harness.check.protocol import CheckContext as CheckContext
     from splitbrain.harness.check.protocol import Checker as Checker
     from splitbrain.harness.check.protocol import Model as Model
@@ -52,11 +53,17 @@ if TYPE_CHECKING:
     from splitbrain.harness.core.protocols.conditions import Progress as Progress
     from splitbrain.harness.core.protocols.conditions import ReadAfterWrite as ReadAfterWrite
     from splitbrain.harness.core.protocols.conditions import Recovery as Recovery
+    from splitbrain.harness.core.protocols.containers import Container as Container
+    from splitbrain.harness.core.protocols.containers import Instance as Instance
+    from splitbrain.harness.core.protocols.containers import Survey as Survey
     from splitbrain.harness.core.protocols.fault import Fault as Fault
     from splitbrain.harness.core.protocols.fault import Outcome as Outcome
     from splitbrain.harness.core.protocols.fault import View as View
     from splitbrain.harness.core.protocols.fault_backend import ClockChange as ClockChange
     from splitbrain.harness.core.protocols.fault_backend import FaultPlane as FaultPlane
+    from splitbrain.harness.core.protocols.promise import OBJECTS as OBJECTS
+    from splitbrain.harness.core.protocols.promise import TRANSACTIONS as TRANSACTIONS
+    from splitbrain.harness.core.protocols.promise import Promise as Promise
     from splitbrain.harness.core.protocols.target import Access as Access
     from splitbrain.harness.core.protocols.target import Membership as Membership
     from splitbrain.harness.core.protocols.target import Node as Node
@@ -94,6 +101,7 @@ _HOME = {
     "ClockChange": "splitbrain.harness.core.protocols.fault_backend",
     "Compacted": "splitbrain.harness.core.errors",
     "Completion": "splitbrain.harness.core.protocols.workload",
+    "Container": "splitbrain.harness.core.protocols.containers",
     "Definite": "splitbrain.harness.core.errors",
     "ErrorTable": "splitbrain.harness.core.protocols.capabilities",
     "Failover": "splitbrain.harness.core.protocols.conditions",
@@ -103,28 +111,34 @@ _HOME = {
     "Format": "splitbrain.harness.history.format",
     "History": "splitbrain.harness.history.history",
     "Indefinite": "splitbrain.harness.core.errors",
+    "Instance": "splitbrain.harness.core.protocols.containers",
     "Interruption": "splitbrain.harness.core.protocols.conditions",
     "Invariant": "splitbrain.checkers.invariant",
     "Judged": "splitbrain.harness.testing.calls",
     "Membership": "splitbrain.harness.core.protocols.target",
     "Model": "splitbrain.harness.check.protocol",
     "Node": "splitbrain.harness.core.protocols.target",
+    "OBJECTS": "splitbrain.harness.core.protocols.promise",
     "Op": "splitbrain.harness.core.op",
     "Option": "splitbrain.harness.core.options",
     "Outcome": "splitbrain.harness.core.protocols.fault",
     "Overlap": "splitbrain.harness.core.protocols.conditions",
     "Panel": "splitbrain.harness.report.panel",
     "Progress": "splitbrain.harness.core.protocols.conditions",
+    "Promise": "splitbrain.harness.core.protocols.promise",
     "ReadAfterWrite": "splitbrain.harness.core.protocols.conditions",
     "Recipe": "splitbrain.harness.core.protocols.target",
     "Recovery": "splitbrain.harness.core.protocols.conditions",
     "Require": "splitbrain.harness.check.protocol",
     "Result": "splitbrain.harness.core.protocols.capabilities",
     "RunData": "splitbrain.harness.report.panel",
+    "RunFaults": "splitbrain.harness.check.causes",
     "Seen": "splitbrain.harness.history.seen",
     "Service": "splitbrain.harness.core.protocols.target",
     "SetupError": "splitbrain.harness.core.errors",
     "Site": "splitbrain.harness.core.protocols.target",
+    "Survey": "splitbrain.harness.core.protocols.containers",
+    "TRANSACTIONS": "splitbrain.harness.core.protocols.promise",
     "Target": "splitbrain.harness.core.protocols.target",
     "Unsupported": "splitbrain.harness.core.errors",
     "UsageError": "splitbrain.harness.core.errors",

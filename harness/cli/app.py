@@ -31,6 +31,8 @@ from splitbrain.harness.cli.shared_options import (
     SshPassword,
     SshUser,
     Store,
+    find_explicit_options,
+    make_ssh_settings,
 )
 from splitbrain.harness.cli.store_app import app as store_app
 from splitbrain.harness.core.errors import EXIT_USAGE, SplitbrainError
@@ -127,7 +129,7 @@ def run(
     given = {name: value for name, value in locals().items() if name != "context"}
     from splitbrain.harness.cli.commands.run_command import run_command
 
-    return run_command(given, _find_explicit_options(context, given))
+    return run_command(given, find_explicit_options(context, given))
 
 
 @app.command(name="look", cls=RepeatWarningCommand)
@@ -330,7 +332,7 @@ def doctor(
     """Check what this machine, its clusters and these ssh hosts can do, by trying each fault, and show how to fix what is missing."""
     from splitbrain.harness.cli.commands.doctor_command import doctor_command
 
-    return doctor_command(_make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new), cluster)
+    return doctor_command(make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new), cluster)
 
 
 @app.command()
@@ -362,7 +364,7 @@ def heal(
     """Remove what killed runs left behind: faults, containers, networks, processes. Exit 0: nothing is left."""
     from splitbrain.harness.cli.commands.heal_command import heal_command
 
-    return heal_command(everyone, _make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new))
+    return heal_command(everyone, make_ssh_settings(ssh_hosts, ssh_user, ssh_key, ssh_jump, ssh_password, ssh_accept_new))
 
 
 @app.command(cls=RepeatWarningCommand)
@@ -446,18 +448,6 @@ def demo(
 app.add_typer(series_app)
 app.add_typer(store_app)
 app.add_typer(maelstrom_app, name="maelstrom")
-
-
-def _make_ssh_settings(hosts: list[str], user: str, key: str, jump: str, password: str, accept_new: bool) -> Any:
-    from splitbrain.harness.core.protocols.cluster import Ssh
-
-    return Ssh(tuple(hosts), user, key, jump, password, accept_new)
-
-
-def _find_explicit_options(context: typer.Context, given: dict[str, Any]) -> set[str]:
-    """Return the names of the parameters given on the command line. A plan file supplies the others."""
-    sources = {name: context.get_parameter_source(name) for name in given}
-    return {name for name, source in sources.items() if source is not None and source.name == "COMMANDLINE"}
 
 
 def main(arguments: list[str]) -> int:

@@ -6,7 +6,7 @@ Each command sets its own defaults.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
@@ -27,3 +27,15 @@ Store = Annotated[str, typer.Option("--store", help="Folder of stored runs.")]
 Scheduler = Annotated[
     str, typer.Option(help="Run on the workers of this Dask cluster, tcp://HOST:PORT or tls://…; default: on this machine.")
 ]
+
+
+def make_ssh_settings(hosts: list[str], user: str, key: str, jump: str, password: str, accept_new: bool) -> Any:
+    from splitbrain.harness.core.protocols.cluster import Ssh
+
+    return Ssh(tuple(hosts), user, key, jump, password, accept_new)
+
+
+def find_explicit_options(context: typer.Context, given: dict[str, Any]) -> set[str]:
+    """Return the names of the parameters given on the command line. A plan file supplies the others."""
+    sources = {name: context.get_parameter_source(name) for name in given}
+    return {name for name, source in sources.items() if source is not None and source.name == "COMMANDLINE"}

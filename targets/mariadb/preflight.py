@@ -32,7 +32,8 @@ STOPPING_FAULTS = ("kill", "restart", "stop", "memory")  # faults that stop a se
 STATE_SQL = """select @@version, @@global.read_only, @@global.innodb_flush_log_at_trx_commit, @@global.log_bin, @@global.sync_binlog,
 @@global.innodb_doublewrite"""
 USER_TABLES_SQL = f"""from information_schema.tables where table_type = 'BASE TABLE'
-and table_schema not in {SYSTEM_DATABASES} and '{SCHEMA_PREFIX}' not in (left(table_schema, {len(SCHEMA_PREFIX)}), left(table_name, {len(SCHEMA_PREFIX)}))"""
+and table_schema not in {SYSTEM_DATABASES}
+and '{SCHEMA_PREFIX}' not in (left(table_schema, {len(SCHEMA_PREFIX)}), left(table_name, {len(SCHEMA_PREFIX)}))"""
 GRANT_PATTERN = re.compile(r"GRANT (.*?) ON [`\"']?(.*?)[`\"']?\.\* TO ")
 SUSPECT_TIMEOUT_PATTERN = re.compile(r"evs\.suspect_timeout = PT([\d.]+)S")
 

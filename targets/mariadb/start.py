@@ -52,8 +52,8 @@ fi
 exec "$@"
 """
 # A replica of MariaDB 11.8 verifies TLS by default, which fails with a generated certificate and no password.
-START_REPLICA_SQL = """change master to master_host='{}', master_port={}, master_user='root', master_use_gtid=slave_pos, master_connect_retry=1, \
-master_ssl=0;
+START_REPLICA_SQL = """change master to master_host='{}', master_port={}, master_user='root', master_use_gtid=slave_pos, \
+master_connect_retry=1, master_ssl=0;
 start slave;
 """
 

@@ -32,7 +32,8 @@ USER_TABLES_SQL = f"""select count(*), coalesce(sum(greatest(c.reltuples, s.n_li
 from pg_class c join pg_namespace n on n.oid = c.relnamespace left join pg_stat_user_tables s on s.relid = c.oid
 where c.relkind = 'r' and strpos(c.relname, '{SCHEMA_PREFIX}') <> 1
 and n.nspname <> 'information_schema' and strpos(n.nspname, 'pg_') <> 1 and strpos(n.nspname, '{SCHEMA_PREFIX}') <> 1"""
-OTHER_CLIENTS_SQL = """select count(*) from pg_stat_activity where datid is not null and coalesce(backend_type, 'client backend') = 'client backend'
+OTHER_CLIENTS_SQL = """select count(*) from pg_stat_activity where datid is not null
+and coalesce(backend_type, 'client backend') = 'client backend'
 and application_name <> 'splitbrain' and strpos(application_name, 'Patroni') <> 1"""
 CHANGED_ROWS_SQL = "select coalesce(sum(tup_inserted + tup_updated + tup_deleted), 0)::bigint from pg_stat_database"
 OTHER_DATABASES_SQL = (

@@ -200,7 +200,8 @@ async def print_rows(cls, folder, **reached):
     nodes = [Node(name, index) for index, name in enumerate(NAMES)]
     spec = ClusterSpec(
         DiskWriter({}), {}, nodes, run_id, folder / "logs", folder / "work",
-        lambda kind, fields: events.append((kind, dict(fields))), lambda words: print(words, file=sys.stderr), needs=EFFECTS_NEEDING_VOLUME, **reached,
+        lambda kind, fields: events.append((kind, dict(fields))), lambda words: print(words, file=sys.stderr),
+        needs=EFFECTS_NEEDING_VOLUME, **reached,
     )  # fmt: skip
     cls.prepare(spec.target, False, lambda words: print(words, file=sys.stderr))
     cluster = cls(spec)

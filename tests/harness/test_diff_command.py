@@ -123,8 +123,9 @@ def test_planted_differences_are_found_and_a_full_repair_ends_them(site, capsys)
 @pytest.mark.slow
 def test_diff_of_a_kept_run_matches_its_report(tmp_path):
     """Uses a partition with w=1 and no repair. The run keeps its nodes until Ctrl-C, which does not count as an interruption."""
-    run = start_command("run", "quorum_store", "--workload", "set", "-o", "mode=lww", "-o", "w=1", "--nemesis", "partition", "--interval", 2,
-                "--healthy", 1, "--time-limit", 3, "--seed", 11, "--store", tmp_path, "--keep", "--json")  # fmt: skip
+    run = start_command("run", "quorum_store", "--workload", "set", "-o", "mode=lww", "-o", "w=1", "--nemesis", "partition",
+                        "--interval", 2, "--healthy", 1, "--time-limit", 3, "--seed", 11, "--store", tmp_path,
+                        "--keep", "--json")  # fmt: skip
     try:
         folder = wait_for_phase(tmp_path, "kept")
         done = splitbrain("diff", "quorum_store", "--run", folder, "--json")

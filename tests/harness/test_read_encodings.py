@@ -180,7 +180,8 @@ def test_the_same_operations_however_fields_are_written(tmp_path, written, sprea
         (to_json_lines(*STALE, time=["now"] * 4), "operation 0: time 'now'"),
         (to_json_lines(*STALE)[:-2].replace("}\n", ",}\n"), "line 1: not an operation"),
         (json.dumps(json.loads(LINE), indent=1) + "\n{\n 1}\n", "line 7: not an operation"),
-        ("".join(re.sub(r'"process": \d, ', "", line) + "\n" for line in to_json_lines(STALE[0], STALE[2], STALE[1], STALE[3]).splitlines()),
+        ("".join(re.sub(r'"process": \d, ', "", line) + "\n"
+                 for line in to_json_lines(STALE[0], STALE[2], STALE[1], STALE[3]).splitlines()),
          "operation 3: it does not follow its invocation, and no operation names its process"),
     ],
 )  # fmt: skip

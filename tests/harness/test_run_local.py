@@ -122,8 +122,8 @@ def test_ctrl_c_ends_the_run_cleanly_with_a_verdict(mode, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
 def test_kill_9_leaves_nothing_and_the_history_can_be_checked(mode, tmp_path):
-    run = start_command("run", "quorum_store", "--nemesis", "partition,pause,clock,kill", "--time-limit", 60, "--healthy", 1, "--interval", 1,
-                "--store", tmp_path, "--quiet", env=mode_env(mode))  # fmt: skip
+    run = start_command("run", "quorum_store", "--nemesis", "partition,pause,clock,kill", "--time-limit", 60, "--healthy", 1,
+                        "--interval", 1, "--store", tmp_path, "--quiet", env=mode_env(mode))  # fmt: skip
     folder = wait_for_phase(tmp_path, "fault")
     wait_until_false(lambda: b'"pause"' not in (folder / "history.jsonl").read_bytes(), 20)
     mark = f"SPLITBRAIN_RUN={run_id(folder)}"

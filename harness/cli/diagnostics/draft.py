@@ -19,7 +19,7 @@ DRAFT_TEMPLATE = '''"""{title}, as a target: the places marked with ... are your
 import asyncio
 
 import splitbrain as sb
-from splitbrain.harness.core.protocols.containers import Instance
+from splitbrain import Instance
 
 PORT = {port}
 

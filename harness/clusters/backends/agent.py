@@ -25,7 +25,7 @@ import msgspec
 from splitbrain.harness.clusters.backends.agent_link import AgentError, AgentGone, AgentLink
 from splitbrain.harness.clusters.backends.disks import DiskFaults
 from splitbrain.harness.clusters.backends.kills import Kill, kill_evidence, merge_undo_evidence
-from splitbrain.harness.clusters.backends.link_selection import dependent_nodes, select_links, select_networks
+from splitbrain.harness.clusters.backends.link_selection import LINK_EFFECTS, dependent_nodes, select_links, select_networks
 from splitbrain.harness.clusters.backends.other_harnesses import OtherHarnesses
 from splitbrain.harness.clusters.backends.relay_degradation import mechanisms as relay_mechanisms
 from splitbrain.harness.clusters.backends.relay_partitions import RelayPartitions
@@ -40,15 +40,6 @@ MAX_AGENT_RESTARTS = 3
 IN_FLIGHT_S = 15.0  # how long the last heal waits for a running injection
 RENEW_EVERY_S = 0.05
 START_RETRY_DELAY_S = 1.0
-LINK_EFFECTS = {  # the mechanism that each link effect needs
-    "delay_ms": "shape:delay",
-    "jitter_ms": "shape:delay",
-    "loss": "shape:loss",
-    "duplicate": "shape:duplicate",
-    "reorder": "shape:reorder",
-    "corrupt": "shape:corrupt",
-    "rate_kbit": "shape:rate",
-}
 UNSUPPORTED_REASON = "not supported by this version"
 
 

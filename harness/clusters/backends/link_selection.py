@@ -16,6 +16,16 @@ from splitbrain.harness.core.protocols.fault_backend import Evidence, Pair
 
 Places = dict[str, dict[str, Any]]
 
+LINK_EFFECTS = {  # the mechanism that each link effect needs
+    "delay_ms": "shape:delay",
+    "jitter_ms": "shape:delay",
+    "loss": "shape:loss",
+    "duplicate": "shape:duplicate",
+    "reorder": "shape:reorder",
+    "corrupt": "shape:corrupt",
+    "rate_kbit": "shape:rate",
+}
+
 
 class LinkSelection(NamedTuple):
     """The ordered pairs that a fault can affect, their nodes' locations, and what to report.

@@ -32,6 +32,7 @@ from splitbrain.harness.clusters.docker.non_members import detect_members, find_
 from splitbrain.harness.clusters.docker.proxy_backends import find_backends
 from splitbrain.harness.clusters.docker.restart_risks import ENDING_EFFECTS
 from splitbrain.harness.clusters.docker.shared_namespaces import NodeSharedNamespaces, SharedNamespaces
+from splitbrain.harness.clusters.docker.site import DockerSite
 from splitbrain.harness.clusters.node_versions import NodeVersions, site_for_version, version_mechanisms
 from splitbrain.harness.core.aliases import format_exclusions
 from splitbrain.harness.core.errors import LostError, SetupError
@@ -54,7 +55,7 @@ T = TypeVar("T")
 THREADS, PENDING_STEPS_TIMEOUT_S = 32, 20.0
 
 
-class DockerCluster:
+class DockerCluster(DockerSite):
     """The `Cluster`, `Site` and `AgentHost` of one run on one Docker Engine."""
 
     name: ClassVar[str] = "docker"
@@ -68,9 +69,6 @@ class DockerCluster:
         self._pool = ThreadPoolExecutor(THREADS, "docker")
         self._pending: set[Future[Any]] = set()
         self._engine: Engine | None = None
-        self._created: CreatedContainers | None = None
-        self._nodes: NodeContainers | None = None
-        self._endpoints: Endpoints | None = None
         self._started = self._ending = self._ended = False
         self.volumes: dict[str, Any] | None = docker_volumes.UNAVAILABLE_WHEN_ATTACHED if spec.attach else None
         self._versions = NodeVersions(spec.target)
@@ -280,37 +278,6 @@ class DockerCluster:
         """Read a file. Raise FileNotFoundError if it does not exist."""
         return await self._in_thread(self._containers.get, self._node(node), path)
 
-    def address(self, node: Node) -> str:
-        """Return the node's address: fixed for a created container, the current one for an attached container."""
-        if self._created is not None:
-            return self._created.address(node)
-        return self._containers.snapshots[node.name].address
-
-    def listen(self, node: Node) -> str:
-        """Return the address that the node's service binds, which is its own."""
-        return self.address(node)
-
-    def endpoint(self, node: Node, port: int) -> tuple[str, int]:
-        """Return where clients reach this port: by the probed route, or else at the container's address."""
-        assert self._endpoints is not None
-        return self._endpoints.endpoint(node.name, port, self._containers.snapshots[node.name])
-
-    def data(self, node: Node) -> str:
-        """Return the node's data folder, which is on its volume."""
-        return self._created.data(node) if self._created is not None else self._created_path("")
-
-    def conf(self, node: Node) -> str:
-        """Return the configuration folder inside the container."""
-        return self._created_path(images.CONF)
-
-    def program(self, name: str) -> str:
-        """Return a program's path in the image, or its bare name if it is on PATH."""
-        return self._created_path(images.program_path(self.spec.target.recipe(), name))
-
-    def file(self, name: str) -> str:
-        """Return the path of a recipe's file in the image."""
-        return self._created_path(f"{images.FILES}/{name}")
-
     def describe(self) -> Mapping[str, Any]:
         """Describe what was created or attached to, and how it is reached."""
         attached = f"attached to {', '.join(node.label for node in self.nodes)}"
@@ -333,15 +300,12 @@ class DockerCluster:
         for task in self._tasks:
             task.cancel()
         await self.plane.close()
-        await asyncio.to_thread(
-            wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S)
-        )  # an abandoned step may still create things
+        # An abandoned step may still create things.
+        await asyncio.to_thread(wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S))
         try:
             if self._engine is not None:
-                self._engine.error_class, self._engine.leftovers_note = (
-                    SetupError,
-                    "faults are healed; the rest stays until `splitbrain heal`",
-                )
+                self._engine.error_class = SetupError
+                self._engine.leftovers_note = "faults are healed; the rest stays until `splitbrain heal`"
                 await self._in_thread(self._take_down, keep, await self._restore_attached())
         finally:
             self._ended = True
@@ -357,11 +321,6 @@ class DockerCluster:
     def _connected_engine(self) -> Engine:
         assert self._engine is not None, "the cluster is not up"
         return self._engine
-
-    @property
-    def _containers(self) -> NodeContainers:
-        assert self._nodes is not None, "the cluster is not up"
-        return self._nodes
 
     async def _for_each_node(self, step: Callable[[Node], Any], names: Sequence[str]) -> None:
         """Run a blocking step for several nodes concurrently. When all are done, raise the first error."""
@@ -411,11 +370,6 @@ class DockerCluster:
 
     def _node(self, name: str) -> Node:
         return next(node for node in self.nodes if node.name == name)
-
-    def _created_path(self, path: str) -> str:
-        if self.spec.attach:
-            raise LookupError("attached containers have paths of their own")
-        return path
 
     def _image(self, target: Target | None = None) -> str:
         target = target or self.spec.target

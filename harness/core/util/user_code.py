@@ -13,14 +13,13 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, TypeVar
 
-import splitbrain
 from splitbrain.harness.core.errors import EXIT_INTERNAL, EXIT_USAGE, UsageError, summarize_error
 from splitbrain.harness.core.masking import mask
 
 T = TypeVar("T")
 PROGRAMMING_ERRORS = (NameError, ImportError, SyntaxError, NotImplementedError)  # other exceptions may come from a node that is starting
 _folders: set[str] = set()  # folders of the files that the registry has loaded
-PACKAGE_FOLDER = os.path.join(os.path.dirname(os.path.abspath(splitbrain.__file__)), "")
+PACKAGE_FOLDER = os.path.join(os.path.dirname(os.path.abspath(sys.modules["splitbrain"].__file__ or "")), "")
 
 
 def register_user_file(path: Path) -> None:

@@ -1,0 +1,60 @@
+"""The part of the Docker cluster that targets see: the addresses and paths of its nodes."""
+
+from __future__ import annotations
+
+from splitbrain.harness.clusters.docker import images
+from splitbrain.harness.clusters.docker.created import CreatedContainers
+from splitbrain.harness.clusters.docker.endpoints import Endpoints
+from splitbrain.harness.clusters.docker.nodes import NodeContainers
+from splitbrain.harness.core.protocols.cluster import ClusterSpec
+from splitbrain.harness.core.protocols.target import Node
+
+
+class DockerSite:
+    """The `Site` methods of `DockerCluster`, which sets these attributes when it comes up. `_created` stays None if it attaches."""
+
+    spec: ClusterSpec
+    _created: CreatedContainers | None = None
+    _nodes: NodeContainers | None = None
+    _endpoints: Endpoints | None = None
+
+    def address(self, node: Node) -> str:
+        """Return the node's address: fixed for a created container, the current one for an attached container."""
+        if self._created is not None:
+            return self._created.address(node)
+        return self._containers.snapshots[node.name].address
+
+    def listen(self, node: Node) -> str:
+        """Return the address that the node's service binds, which is its own."""
+        return self.address(node)
+
+    def endpoint(self, node: Node, port: int) -> tuple[str, int]:
+        """Return where clients reach this port: by the probed route, or else at the container's address."""
+        assert self._endpoints is not None
+        return self._endpoints.endpoint(node.name, port, self._containers.snapshots[node.name])
+
+    def data(self, node: Node) -> str:
+        """Return the node's data folder, which is on its volume."""
+        return self._created.data(node) if self._created is not None else self._created_path("")
+
+    def conf(self, node: Node) -> str:
+        """Return the configuration folder inside the container."""
+        return self._created_path(images.CONF)
+
+    def program(self, name: str) -> str:
+        """Return a program's path in the image, or its bare name if it is on PATH."""
+        return self._created_path(images.program_path(self.spec.target.recipe(), name))
+
+    def file(self, name: str) -> str:
+        """Return the path of a recipe's file in the image."""
+        return self._created_path(f"{images.FILES}/{name}")
+
+    @property
+    def _containers(self) -> NodeContainers:
+        assert self._nodes is not None, "the cluster is not up"
+        return self._nodes
+
+    def _created_path(self, path: str) -> str:
+        if self.spec.attach:
+            raise LookupError("attached containers have paths of their own")
+        return path

@@ -1,0 +1,84 @@
+"""`./dev move` on a small repository: references follow, other names stay, and the forwarding table grows."""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tools.move import main, read_table
+
+FILES = {
+    "splitbrain/forwarding.tsv": "# header\nharness.older\tharness.net.wire\n",
+    "harness/__init__.py": "",
+    "harness/net/__init__.py": "from splitbrain.harness.net.wire import told\n\n__all__ = ['told']\n",
+    "harness/net/wire.py": "def told(error):\n    return error\n\n\ndef other(told):\n    return told\n",
+    "harness/net/client.py": "from . import wire\nfrom .wire import told\n\nX = wire.told(f'é {told(1)}')\n",
+    "harness/net/page.jinja": "",
+    "harness/own.py": "def told():\n    return told\n",
+    "harness/user.py": "from splitbrain.harness.net import told\n\n\ndef use(text):\n    return told(text)\n",
+    "docs/page.md": "`harness/net/wire.py`, splitbrain.harness.net.wire:told, harness/net/wireless.py\n",
+}
+
+
+@pytest.fixture(autouse=True)
+def repository(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    subprocess.run(["git", "init", "-q"], check=True)
+    for name, text in FILES.items():
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text(text)
+
+
+def read(name):
+    return Path(name).read_text()
+
+
+def test_a_renamed_function_is_followed_through_imports_and_nothing_else_changes():
+    main(["harness.net.wire:told", "format_error"])
+    assert read("harness/net/wire.py") == FILES["harness/net/wire.py"].replace("def told", "def format_error")
+    assert read("harness/own.py") == FILES["harness/own.py"]
+    for name in ("harness/net/__init__.py", "harness/net/client.py", "harness/user.py", "docs/page.md"):
+        assert read(name) == FILES[name].replace("told", "format_error")
+
+
+def test_a_package_moves_with_its_modules_and_data():
+    main(["harness.net", "harness.network", "harness.net.wire", "harness.network.connection"])
+    assert sorted(path.name for path in Path("harness/network").iterdir()) == ["__init__.py", "client.py", "connection.py", "page.jinja"]
+    assert read("harness/network/client.py") == FILES["harness/net/client.py"].replace("wire", "connection")
+    assert (
+        read("docs/page.md") == "`harness/network/connection.py`, splitbrain.harness.network.connection:told, harness/network/wireless.py\n"
+    )
+
+
+def test_earlier_rows_follow_later_changes():
+    main(["harness.net.wire:told", "describe"])
+    main(["harness.net.wire:describe", "format_error", "harness.net.wire", "harness.net.connection"])
+    assert dict(read_table()) == {
+        "harness.older": "harness.net.connection",
+        "harness.net.wire": "harness.net.connection",
+        "harness.net.connection:told": "harness.net.connection:format_error",
+        "harness.net.connection:describe": "harness.net.connection:format_error",
+    }
+
+
+def test_an_import_keeps_its_old_name_where_a_local_variable_has_the_new_one(capsys):
+    main(["harness.net.wire:told", "text"])
+    assert read("harness/user.py") == FILES["harness/user.py"].replace("import told", "import text as told")
+    assert "harness.user:told" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "error"),
+    [
+        ("harness.none", "harness.new", "there is no module"),
+        ("harness.own", "harness.user", "name of another module"),
+        ("harness.own", "harness.older", "name of another module"),
+        ("harness.user:told", "new", "does not define told"),
+        ("harness.net.wire:told", "other", "name of something else"),
+        ("harness.net.wire:told", "a.b", "not a valid name"),
+    ],
+)
+def test_an_impossible_change_is_refused_and_nothing_is_written(old, new, error):
+    with pytest.raises(SystemExit, match=error):
+        main([old, new])
+    assert {name: read(name) for name in FILES} == FILES
