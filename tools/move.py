@@ -4,7 +4,7 @@
     ./dev move FILE                     one pair on each line
 
     ./dev move harness.run.live harness.run.progress        a module, or a package with all that is in it
-    ./dev move harness.run.live:Live ProgressView           a function, class or constant
+    ./dev move harness.run.live:LiveView ProgressView       a function, class or constant
 
 Names are written as they are before the change. Imports, references, entry points, and dotted names and file paths in any text file are
 updated. A name that the code builds at run time is not: run `./dev types` and the tests afterwards.

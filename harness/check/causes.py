@@ -37,7 +37,7 @@ class RunFaults:
         self.history, self.intervals = history, fault_intervals(history)
         self.all_down = find_downtimes(self.intervals, roles, serving)
 
-    def rank_between(self, first: int, last: int, nodes: Collection[str] = ()) -> RankedFaults:
+    def around(self, first: int, last: int, nodes: Collection[str] = ()) -> RankedFaults:
         """Rank the faults active between two op indices, for an anomaly on `nodes` (empty: on all).
 
         The ranks are: faults that took all nodes down at once; that can lose data on these nodes; that otherwise affected them; that can

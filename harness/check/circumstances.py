@@ -74,10 +74,10 @@ def annotate_causes(
         if anomaly.ops:
             touched = _get_involved_nodes(anomaly, history)
             span = _find_span(anomaly, history, results, faults)
-            around = faults.rank_between(min(anomaly.ops), _find_proving_op(anomaly, history), touched)
+            around = faults.around(min(anomaly.ops), _find_proving_op(anomaly, history), touched)
             anomaly.faults = [fault.text() for fault in (*around.matter, *around.others)]
             anomaly.all_down = around.all_down
-            active_faults = faults.rank_between(span.first, span.wrong.index, touched).matter
+            active_faults = faults.around(span.first, span.wrong.index, touched).matter
             anomaly.wrote = _select_log_lines(history.ops[span.first].time, span.wrong.time, touched, active_faults, run)
 
 
@@ -88,7 +88,7 @@ def _get_involved_nodes(anomaly: Anomaly, history: History) -> set[str]:
 def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRecord) -> Happened:
     """Summarize what happened between the ops at two positions."""
     begin, end = run.faults.history.ops[first].time, run.faults.history.ops[last].time
-    around = run.faults.rank_between(first, last, nodes)
+    around = run.faults.around(first, last, nodes)
     primary_changes, since = [], 0.0
     for event in run.events:
         if event["event"] == "primary-changed":

@@ -91,11 +91,11 @@ def test_likely_causes_rank_first_and_others_are_kept():
         *far, ("pause", ["n1"], 2, 9), ("kill", ["n3"], 3, 9), ("kill", ["n1"], 4, 5), ("kill", NODES, 6, 7), ("kill", NODES, 9.5, 10)
     )
     faults, last = RunFaults(history, NODES), max(op.index for op in history.ops if op.time < 9 * S)
-    around = faults.rank_between(0, last, {"n1"})
+    around = faults.around(0, last, {"n1"})
     assert [(fault.kind, fault.start // S) for fault in around.matter] == [("kill", 3), ("kill", 6), ("kill", 4), ("pause", 2)]
     assert [fault.kind for fault in around.others] == ["delay"] * 5
     assert [(each.from_s, each.to_s) for each in around.all_down] == [(6, 7)]
-    everywhere = faults.rank_between(0, last)
+    everywhere = faults.around(0, last)
     assert len(everywhere.matter) == 9 and not everywhere.others
 
 
