@@ -20,6 +20,8 @@ from types import ModuleType
 from typing import Any
 
 PREFIX = "splitbrain."
+# Former names that a user's test has patched: (module, former name) -> (where it lives now, its value before the patch)
+_patched: dict[tuple[ModuleType, str], tuple[tuple[ModuleType, str], Any]] = {}
 
 
 @cache
@@ -36,8 +38,15 @@ def _look_up(name: str) -> list[str]:
     return _read_table().get(name.removeprefix(PREFIX), [])
 
 
-def _find_renamed(module: ModuleType, name: str) -> tuple[ModuleType, str] | None:
+def _find_current(module: ModuleType, name: str) -> tuple[ModuleType, str] | None:
     """Return the module and the name under which a module's former attribute lives now, or None."""
+    if (module, name) in _patched:
+        return _patched[module, name][0]
+    return _find_renamed(module, name) or _find_reexported(module, name)
+
+
+def _find_renamed(module: ModuleType, name: str) -> tuple[ModuleType, str] | None:
+    """Look up a name that the module itself defined."""
     for symbol in _look_up(f"{module.__name__}:{name}"):
         path, _, new = symbol.partition(":")
         return import_module(path), new
@@ -45,7 +54,7 @@ def _find_renamed(module: ModuleType, name: str) -> tuple[ModuleType, str] | Non
 
 
 def _find_reexported(module: ModuleType, name: str) -> tuple[ModuleType, str] | None:
-    """Like `_find_renamed`, for a name that the module imports from another one, in which it was renamed."""
+    """Look up a name that the module imports from another one, in which it was renamed."""
     for symbol in _index_by_old_name().get(name, ()):
         path, _, new = symbol.partition(":")
         if new in vars(module) and path in sys.modules and vars(sys.modules[path]).get(new) is vars(module)[new]:
@@ -68,7 +77,7 @@ class _ForwardingModule(ModuleType):
         if not name.startswith("__"):
             if _look_up(f"{self.__name__}.{name}"):
                 return import_module(f"{self.__name__}.{name}")
-            if found := _find_renamed(self, name) or _find_reexported(self, name):
+            if found := _find_current(self, name):
                 return getattr(*found)
         if "__getattr__" in vars(self):
             return vars(self)["__getattr__"](name)  # raises the module's own error again
@@ -78,9 +87,17 @@ class _ForwardingModule(ModuleType):
         if isinstance(value, ModuleType):
             # Python binds each module to its package once it is loaded, whichever loader ran: that is where it gets this class.
             _adopt(value)
-        elif not name.startswith("__") and name not in vars(self) and (found := _find_renamed(self, name)):
-            return setattr(*found, value)  # users' tests patch constants
+        elif not name.startswith("__") and name not in vars(self) and (found := _find_current(self, name)):
+            _patched.setdefault((self, name), (found, getattr(*found)))
+            return setattr(*found, value)
         return super().__setattr__(name, value)
+
+    def __delattr__(self, name: str) -> None:
+        # mock.patch and monkeypatch undo their patch by deleting it, since the former name is not in the module's __dict__.
+        if (self, name) not in _patched:
+            return super().__delattr__(name)
+        found, original = _patched.pop((self, name))
+        return setattr(*found, original)
 
     def __reduce__(self) -> tuple[Any, ...]:
         return import_module, (self.__name__,)  # cloudpickle knows only the plain module class

@@ -127,6 +127,8 @@ def update_table(renamer: Renamer) -> None:
 def find_destination(path: Path, renamer: Renamer) -> Path:
     """Return a file's new path. Data files follow the package that they are in."""
     if path.suffix == ".py" and (new := renamer.modules.get(get_module(path))):
+        if path.parts[0] == "bench":
+            return path.with_stem(new)
         return Path(get_path(new) + ("/__init__.py" if path.name == "__init__.py" else ".py"))
     for folder in path.parents[:-1]:
         if new := renamer.modules.get(get_module(folder)):

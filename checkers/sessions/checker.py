@@ -40,7 +40,7 @@ class Guarantee(NamedTuple):
 
 
 GUARANTEES = {
-    module.NAME: Guarantee(module.violations, module.pairs)
+    module.NAME: Guarantee(module.find_violations, module.count_pairs)
     for module in (monotonic_reads, monotonic_writes, read_your_writes, writes_follow_reads)
 }
 

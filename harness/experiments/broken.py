@@ -17,12 +17,12 @@ TARGET_TEMPLATE = '''"""{target} with one line of {file} changed, written by `sp
 
 from pathlib import Path
 
-from splitbrain.harness.core.target_loading import target_class
+from splitbrain.harness.core.target_loading import load_target_class
 
 NODE = Path(__file__).parent / "node"
 
 
-class Broken(target_class({target!r})):
+class Broken(load_target_class({target!r})):
     """The target, with the node's files that lie here."""
 
     def recipe(self):

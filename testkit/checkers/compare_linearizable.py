@@ -38,7 +38,7 @@ def compare(history, kind):
         differences.append(f"counts {verdict.counts}, {len(verdict.anomalies)} told")
     for operations in operations_by_key(history, "auto", checker.failed_cas, checker.model).values():
         by_search = search(operations, checker.initial) is None
-        if checker._by_zones(operations) and by_search != (find_zone_conflict(operations, checker.initial) is None):
+        if checker._can_use_zones(operations) and by_search != (find_zone_conflict(operations, checker.initial) is None):
             differences.append(f"zones and search differ: search says {by_search}")
     calls = list(history.calls())
     crashed = any(call.outcome == "info" for call in calls)

@@ -10,7 +10,7 @@ from splitbrain.checkers.transactions.txns import read_register_txns
 from splitbrain.harness.core.verdict import Anomaly
 from testkit.checkers import oracle_serial as oracle
 
-PRUNING_MODES = {"few": {}, "many": {"FEW": -1}, "search": {"MOST_PAIRS": -1}}  # pruned in plain Python, with numpy, not at all
+PRUNING_MODES = {"few": {}, "many": {"MAX_PLAIN_PAIRS": -1}, "search": {"MAX_PAIRS": -1}}  # pruned in plain Python, with numpy, not at all
 
 
 class Comparison(NamedTuple):

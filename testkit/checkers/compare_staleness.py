@@ -1,7 +1,7 @@
 """Compares the staleness checker with its definition on one history."""
 
 from splitbrain.checkers.linearizable.operations import operations_by_key
-from splitbrain.checkers.staleness import Staleness, measured, verify_witness
+from splitbrain.checkers.staleness import Staleness, measure_reads, verify_witness
 from splitbrain.harness.check.protocol import CheckContext
 from testkit.checkers import oracle_staleness
 
@@ -13,7 +13,7 @@ def check(history, **options):
 def compare(recorded, bound):
     """Return (where the checker's measurements differ from the definition, whether the history is invalid)."""
     expected = oracle_staleness.measure_by_definition(recorded)
-    found = measured(operations_by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
+    found = measure_reads(operations_by_key(recorded, "auto", "nothing", "cas-register"), None, [op.time for op in recorded.ops])
     actual = {one.read.call: (*one.versions, *one.nanoseconds) for one in found.behind}
     actual |= {op.call: "unsure" for op in found.unsure} | {op.call: "garbage" for _, op in found.garbage}
     differences = [] if actual == expected else [f"{actual}, by definition {expected}"]

@@ -83,9 +83,9 @@ class Observation(NamedTuple):
 
 async def count_greetings(tour, number=10):
     """Return how many greetings n2 receives from (n1, n3) while it receives `number` from n3."""
-    first = (await tour.lines["n2"].until())["heard"]
+    first = (await tour.connections["n2"].until())["heard"]
     while True:
-        now = (await tour.lines["n2"].until())["heard"]
+        now = (await tour.connections["n2"].until())["heard"]
         of_1, of_3 = (now.get(peer, 0) - first.get(peer, 0) for peer in ("n1", "n3"))
         if of_3 >= number:
             return of_1, of_3
@@ -94,32 +94,32 @@ async def count_greetings(tour, number=10):
 
 async def answers(tour):
     """Report whether n1 answers, and how often its service has started. n2 must always answer."""
-    await tour.lines["n2"].until()
+    await tour.connections["n2"].until()
     try:
-        return f"an answer, by start {(await tour.lines['n1'].ask(within_s=SHORT_TIMEOUT_S))['starts']} of its service"
+        return f"an answer, by start {(await tour.connections['n1'].ask(within_s=SHORT_TIMEOUT_S))['starts']} of its service"
     except OSError:
         return "no answer"
 
 
 async def clock(tour):
     """Return the offset and the rate of n1's wall clock."""
-    first = await tour.lines["n1"].until()
+    first = await tour.connections["n1"].until()
     await asyncio.sleep(0.3)
-    then = await tour.lines["n1"].until()
+    then = await tour.connections["n1"].until()
     return then["skew_ns"] / 1e9, 1 + (then["skew_ns"] - first["skew_ns"]) / 1e9 / (then["mono"] - first["mono"])
 
 
 async def cpu(tour):
     """Return the shares of a CPU that n1 and n2 get at the same time."""
-    found = await asyncio.gather(*(tour.lines[name].ask("spin 0.4", 30) for name in ("n1", "n2")))
+    found = await asyncio.gather(*(tour.connections[name].ask("spin 0.4", 30) for name in ("n1", "n2")))
     return [each["did"] for each in found]
 
 
 async def memory(tour):
     """Report what happens when n1 allocates 64 MB."""
-    await tour.lines["n1"].until()
+    await tour.connections["n1"].until()
     try:
-        return f"it gets {(await tour.lines['n1'].ask('take 64', 3))['did']:g} MB"
+        return f"it gets {(await tour.connections['n1'].ask('take 64', 3))['did']:g} MB"
     except TimeoutError:
         return "no answer within 3 s: what it runs is read from the disk again and again"
     except OSError:
@@ -127,8 +127,8 @@ async def memory(tour):
 
 
 async def request_action(tour, what):
-    await tour.lines["n1"].until()
-    return (await tour.lines["n1"].ask(what))["did"]
+    await tour.connections["n1"].until()
+    return (await tour.connections["n1"].ask(what))["did"]
 
 
 async def priorities(tour):
@@ -143,7 +143,7 @@ async def priorities(tour):
 async def reached(tour):
     """Return the nodes that answer n1's clients and those that answer n2's. All nodes must answer other connections."""
     for node in NAMES:
-        await tour.lines[node].until()
+        await tour.connections[node].until()
     return [await answering(tour.clients[home]) for home in ("n1", "n2")]
 
 

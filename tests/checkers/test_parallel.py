@@ -30,7 +30,13 @@ def check_arrays_and_plain(path, question, monkeypatch):
     plain = checking.check_path(path, question)
     assert isinstance(checking._last_history[0].ops, list)
     with monkeypatch.context() as patch:
-        for module, name in ((jsonl, "LARGE"), (jsonl, "LARGE_TXNS"), (plume, "LARGE"), (awdit, "LARGE"), (list_append, "LARGE")):
+        for module, name in (
+            (jsonl, "MIN_COLUMN_BYTES"),
+            (jsonl, "LARGE_TXNS"),
+            (plume, "MIN_COLUMN_BYTES"),
+            (awdit, "MIN_COLUMN_BYTES"),
+            (list_append, "MIN_OPS_FOR_ARRAYS"),
+        ):
             patch.setattr(module, name, 0)
         by_arrays = checking.check_path(path, question)
     assert not isinstance(checking._last_history[0].ops, list)

@@ -90,8 +90,8 @@ def test_both_paths_suggest_the_same_initial_values():
 
 def test_both_paths_limit_null_reader_pairs_alike(monkeypatch):
     for module in (array_anomalies, dependencies):
-        monkeypatch.setattr(module, "MOST_PAIRS", 20)
-        monkeypatch.setattr(module, "NEAR", 2)
+        monkeypatch.setattr(module, "MAX_PAIRS", 20)
+        monkeypatch.setattr(module, "NEARBY_WRITERS", 2)
     rng, found = random.Random(3), 0
     for seed in range(30):
         ops = valid_history(60, seed, clients=4, keys=2, stale=0.1).ops

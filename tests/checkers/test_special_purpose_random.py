@@ -5,7 +5,7 @@ import random
 import pytest
 
 from splitbrain.checkers.acts import Act
-from splitbrain.checkers.counter import went_back
+from splitbrain.checkers.counter import find_decreasing_reads
 from splitbrain.checkers.predicate_g2 import PredicateG2
 from splitbrain.checkers.set_full import SetFull
 from splitbrain.checkers.staleness import Staleness
@@ -48,7 +48,7 @@ def test_nonmonotonic_counter_reads_match_the_definition():
         for at in free[10:20]:
             ret = at + rng.randint(1, 60) + 0.5 if rng.random() < 0.9 else NEVER  # between two positions, so that none is taken twice
             adds.append((Act("", 0, None, "ok", at, ret, None, None, None, 0, 0), rng.randint(0, 3)))
-        reported = {later.call: (earlier, between) for earlier, later, between in went_back(adds, reads)}
+        reported = {later.call: (earlier, between) for earlier, later, between in find_decreasing_reads(adds, reads)}
         for later in reads:
             sums = {r.call: sum(n for a, n in adds if a.call > r.ret and a.ret < later.call) for r in reads if r.ret < later.call}
             bad = {r.call for r in reads if r.call in sums and later.given < r.given + sums[r.call]}

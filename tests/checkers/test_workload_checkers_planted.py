@@ -10,7 +10,7 @@ from splitbrain.checkers.acts import list_acts
 from splitbrain.checkers.bank import Bank
 from splitbrain.checkers.causal import Causal
 from splitbrain.checkers.causal_reverse import CausalReverse
-from splitbrain.checkers.counter import Counter, _split, bounds
+from splitbrain.checkers.counter import Counter, _split_adds_and_reads, compute_bounds
 from splitbrain.checkers.long_fork import LongFork
 from splitbrain.checkers.monotonic import Monotonic
 from splitbrain.checkers.predicate_g2 import PredicateG2
@@ -196,8 +196,8 @@ def plant_impossible(history):
 
 
 def plant_back(history):
-    adds, reads = _split(list_acts(history))
-    for bounded in bounds(adds, reads):
+    adds, reads = _split_adds_and_reads(list_acts(history))
+    for bounded in compute_bounds(adds, reads):
         before = [read.given for read in reads if read.ret < bounded.read.call]
         if before and bounded.low < max(before):
             history.ops[bounded.read.ret].value = bounded.low

@@ -6,7 +6,7 @@ from typing import ClassVar
 import pytest
 
 from splitbrain.harness.check.final_wait import describe_final_wait
-from splitbrain.harness.run import final_wait as catching_up
+from splitbrain.harness.run import final_wait as final_wait
 from splitbrain.harness.run.load_driver import LARGE_READ_TIMEOUT_S
 from tests.harness.lagging_database import Client, LaggingDatabase, PlainTarget, run_set_workload
 
@@ -50,8 +50,14 @@ class SlowReadTarget(PlainTarget):
 
 @pytest.fixture(autouse=True)
 def quick(monkeypatch):
-    for name, value in {"REPLICAS_STILL_S": 0.6, "READS_STILL_S": 0.6, "PAUSE_S": 0.05, "LONGEST_PAUSE_S": 0.1, "SAY_AFTER_S": 0.1}.items():
-        monkeypatch.setattr(catching_up, name, value)
+    for name, value in {
+        "REPLICAS_STALL_S": 0.6,
+        "READS_STALL_S": 0.6,
+        "PAUSE_S": 0.05,
+        "MAX_PAUSE_S": 0.1,
+        "MIN_REPORTED_WAIT_S": 0.1,
+    }.items():
+        monkeypatch.setattr(final_wait, name, value)
 
 
 @pytest.mark.parametrize(("target", "how"), [(TargetWithInSync, "in_sync"), (TargetWithDumps, "replicas"), (PlainTarget, "reads")])

@@ -49,7 +49,12 @@ def format_lines(rng, ops, how):
 
 @pytest.fixture(autouse=True)
 def all_are_large(monkeypatch):
-    for module, name in ((jsonl, "LARGE"), (jsonl, "LARGE_TXNS"), (jepsen_edn, "LARGE"), (jepsen_edn, "LARGE_COLUMNS")):
+    for module, name in (
+        (jsonl, "MIN_COLUMN_BYTES"),
+        (jsonl, "LARGE_TXNS"),
+        (jepsen_edn, "MIN_TXN_COLUMN_BYTES"),
+        (jepsen_edn, "LARGE_COLUMNS"),
+    ):
         monkeypatch.setattr(module, name, 0)
     monkeypatch.setattr(pieces, "count_cores", lambda: 3)
 

@@ -92,7 +92,7 @@ def test_namespace_groups_and_neighbours_are_found():
 
 
 def test_dependent_containers_are_found():
-    host = SimpleNamespace(fall_with=shared_namespaces().dependents)
+    host = SimpleNamespace(fall_with=shared_namespaces().fall_with)
     whys = {"n2": "it shares the network of web", "n3": "it shares the process namespace of proxy"}
     assert dependent_nodes(host, ["n1"]) == whys
     assert dependent_nodes(host, ["n1", "n2"]) == {"n3": whys["n3"]} and dependent_nodes(host, ["n3"]) == {}

@@ -159,7 +159,7 @@ def test_measurements_are_stored_reloaded_and_formatted(tmp_path):
     first = make_measurement(
         "off", False, True, anomalies={"lost-write": 3}, first_s=1.25, witness="element 7 is missing", p50_ms=1.0, p99_ms=4.0
     )
-    first.fingerprint = ROW.fingerprint("off")
+    first.mark = ROW.fingerprint("off")
     for each in (first, make_measurement("on", True, True, p50_ms=2.0, p99_ms=8.0, mark=ROW.fingerprint("on"))):
         keep(path, each)
     found = read_measurements(path, [ROW])

@@ -96,7 +96,7 @@ ARRAY_READABLE_TEXTS = {
 def test_array_readers_give_same_ops_in_every_encoding(tmp_path, monkeypatch, text, saved):
     path = write_history_file(tmp_path, ENCODERS[saved](ARRAY_READABLE_TEXTS[text]))
     usual = read_history(path)
-    for module, names in ((jsonl, ("LARGE", "LARGE_TXNS")), (jepsen_edn, ("LARGE", "LARGE_COLUMNS"))):
+    for module, names in ((jsonl, ("MIN_COLUMN_BYTES", "LARGE_TXNS")), (jepsen_edn, ("MIN_TXN_COLUMN_BYTES", "LARGE_COLUMNS"))):
         for name in names:
             monkeypatch.setattr(module, name, 0)
     large = read_history(path)

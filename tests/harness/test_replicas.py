@@ -238,7 +238,7 @@ def test_drop_in_a_nodes_entry_count_is_recorded():
 
 
 def test_large_data_is_compared_only_if_final_reads_wait_for_it(monkeypatch):
-    for name, value in {"LARGE": 3, "EVERY_S": 0.0, "APART_EVERY_S": 0.0}.items():
+    for name, value in {"MAX_ENTRIES": 3, "POLL_INTERVAL_S": 0.0, "DIVERGED_POLL_INTERVAL_S": 0.0}.items():
         monkeypatch.setattr(f"splitbrain.harness.clusters.replicas.convergence.{name}", value)
     held = {node.name: {"set": [1, 2]} for node in NODES}
     run = FakeRun(held)

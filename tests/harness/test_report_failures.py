@@ -84,14 +84,14 @@ def test_failing_custom_panel_is_named_and_affects_nothing_else(run, capsys, mon
         assert LOST in said and "the panel mine failed" in said and "23 ops" in said
 
 
-@pytest.mark.parametrize(("broken", "named"), [("_latency", "the plot of latency failed"), ("Calls", "drawing report.html failed")])
+@pytest.mark.parametrize(("broken", "named"), [("_plot_latency", "the plot of latency failed"), ("Calls", "drawing report.html failed")])
 def test_a_plot_that_fails_leaves_a_page_with_the_verdict(run, capsys, monkeypatch, broken, named):
     with monkeypatch.context() as patch:
         patch.setattr(plots, broken, fail)
         code, _, err = run_cli(capsys, "open", run)
     page = (run / "report.html").read_text()
     assert code == 0 and named in err and named in page and LOST in page
-    assert ("Operations by process" in page) == (broken == "_latency")
+    assert ("Operations by process" in page) == (broken == "_plot_latency")
     assert run_cli(capsys, "open", run)[0] == 0 and named not in (run / "report.html").read_text()
 
 

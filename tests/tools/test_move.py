@@ -50,6 +50,14 @@ def test_a_package_moves_with_its_modules_and_data():
     )
 
 
+def test_a_bench_script_stays_in_its_folder():
+    Path("bench").mkdir()
+    Path("bench/proof.py").touch()
+    Path("bench/sweep.py").write_text("from proof import Proof\n")
+    main(["proof", "validation"])
+    assert Path("bench/validation.py").exists() and read("bench/sweep.py") == "from validation import Proof\n"
+
+
 def test_earlier_rows_follow_later_changes():
     main(["harness.net.wire:told", "describe"])
     main(["harness.net.wire:describe", "format_error", "harness.net.wire", "harness.net.connection"])

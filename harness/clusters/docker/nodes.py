@@ -144,7 +144,7 @@ class NodeContainers:
         except SetupError as error:
             return [f"containers may be down: {error.seen}"], {}
         labelled = {node.name: node.label for node in nodes}
-        left = [f"{labelled[name]} was not started again: {getattr(error, 'snapshots', error)}" for name, error in failed.items()]
+        left = [f"{labelled[name]} was not started again: {getattr(error, 'seen', error)}" for name, error in failed.items()]
         return left, {node.name: change for node in restartable if (change := self.describe_new_address(node))}
 
     def explain_shared_links(self, seen: ContainerSnapshot) -> str:
