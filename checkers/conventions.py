@@ -85,8 +85,9 @@ def _find_initial_candidates(
 ) -> list[tuple[str, str]]:
     """Return the (key, value) pairs, as JSON, that a quoted read saw before any write of that value began.
 
-    These are the candidates for the real initial value. Return none if they are outnumbered by earlier reads that saw the assumed initial
-    value. The history is scanned only up to the last of these quoted reads.
+    A quoted read is one that an anomaly lists among its ops. The pairs are the candidates for the real initial value. An earlier read that
+    saw the assumed initial value, before any write of its key began, confirms the assumption instead. Return no pairs if such reads
+    outnumber them. The history is scanned only up to the last quoted read.
     """
     if history.txns is not None and (initial is None or type(initial) is int):
         return _find_candidates_in_txn_columns(history.txns, anomalies, initial)
@@ -116,6 +117,8 @@ def _find_initial_candidates(
                 del first_reads[pair]  # another session's write may have come first, wherever it is in the file
         if first_reads and (sessions := get_session_columns(history)) is not None:
             return list(first_reads) if known is None or _count_initial_reads(sessions, initial, last) <= len(first_reads) else []
+    # Drop each candidate whose value a write had begun to write before it was read, and count the reads that confirm the
+    # assumed initial value. The ops are decoded in blocks, so that the scan can stop once no candidate is left.
     while at <= last and first_reads:
         for op in history.ops[at : min(at + BLOCK_OPS, last)]:
             if op.is_client and op.type in (INVOKE, OK):
@@ -144,12 +147,14 @@ def _count_initial_reads(sessions: SessionColumns, initial: Any, last: int) -> i
     """Count the reads before index `last` that saw the assumed initial value of a key before any write of that key began."""
     import numpy as np
 
+    # In session columns, transaction t has the op indices 2t and 2t + 1.
     size = sessions.size[: last // 2]
     # Flatten the transactions: for each micro-op, `owner` is its transaction and `place` its row in the columns.
     owner = np.repeat(np.arange(len(size)), size)
     place = np.repeat(sessions.start[: len(size)] - (np.cumsum(size) - size), size) + np.arange(len(owner))
     write, key, found = sessions.write[place], sessions.key[place], sessions.match_value(initial)[place]
     reads = np.flatnonzero(found & ~write & sessions.ok[owner])
+    # The writes are reversed because, in the dict below, the last entry for a key wins.
     writes = np.flatnonzero(write & np.isin(key, key[reads]))[::-1]
     begun = dict(zip(key[writes].tolist(), owner[writes].tolist(), strict=True))  # the first writer of each key
     return sum(txn < begun.get(read, last) for read, txn in zip(key[reads].tolist(), owner[reads].tolist(), strict=True))
@@ -160,7 +165,7 @@ def _find_candidates_in_columns(
 ) -> list[tuple[str, str]]:
     """Do what `_find_initial_candidates` does, for the columns of a large register history.
 
-    `asked` maps each (key, value) to the row of the first quoted completion that read it.
+    `first_read_rows` maps each (key, value) to the row of the first quoted completion that read it.
     """
     import numpy as np
 
@@ -174,6 +179,7 @@ def _find_candidates_in_columns(
         same = (columns.key[before] == columns.key[at]) & (columns.value[before] == columns.value[at])
         if not (same & (columns.null[before] == columns.null[at])).any():
             candidates.append(pair)
+    # Count the earlier reads that saw the assumed initial value before the first write of their key began.
     found = np.flatnonzero(reads[: max(asked.values(), default=0)])
     found = found[columns.kind[found] == TYPES.index(OK)]
     known = columns.null[found] if initial is None else ~columns.null[found] & (columns.value[found] == initial)
@@ -203,11 +209,13 @@ def _find_candidates_in_txn_columns(columns: TxnColumns, anomalies: Sequence[Ano
             if columns.f[m] == 0:
                 found = int(columns.key[m]), int(columns.value[m])
                 first_reads[found] = min(int(columns.done[txn]), first_reads.get(found, len(columns.kind)))
+    # Drop each candidate whose value a write had begun to write before it was read.
     last = max(first_reads.values(), default=-1)
     of_keys = writes[np.isin(key[writes], [one for one, _ in first_reads])]
     for at in of_keys.tolist():
         if first_reads.get((int(key[at]), int(value[at])), -1) > columns.call[owner[at]]:
             del first_reads[int(key[at]), int(value[at])]
+    # Count the earlier reads that saw the assumed initial value before the first write of their key began.
     known = columns.done[owner[reads[value[reads] == (NULL if initial is None else initial)]]]
     of_known = key[reads[value[reads] == (NULL if initial is None else initial)]]
     confirmed = int(((known < begun[of_known]) & (known < last)).sum())

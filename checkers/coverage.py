@@ -64,6 +64,7 @@ class Coverage:
             return Verdict(True)
         intervals = fault_intervals(history)
         faults = {kind: _summarize_fault_kind(kind, asked, intervals) for kind, asked in sorted(context.faults.items())}
+        # An `idle-line` event reports a requested fault that was never tried. Its text says why.
         idle = [event for event in context.events if event.get("event") == "idle-line"]
         for event in idle:
             if (kind_facts := faults.get(str(event.get("fault")))) and not kind_facts["why"]:
@@ -109,6 +110,11 @@ class Coverage:
 
 
 def _summarize_fault_kind(kind: str, request: dict[str, Any], intervals: Sequence[FaultInterval]) -> dict[str, Any]:
+    """Return the facts for one kind of fault: how often it was attempted ("asked"), verified ("in_place") and exercised.
+
+    `request` is the kind's entry in `context.faults`. It may have "possible" (the cluster supports the kind), "mechanism", "drawn" (a
+    random mix chose it) and "why" (the reason that it was not tested).
+    """
     of_kind = [interval for interval in intervals if interval.kind == kind]
     failure_reasons = Counter(interval.why for interval in of_kind if not interval.in_place and interval.why)
     evidences = [interval.evidence for interval in of_kind if interval.in_place]
@@ -202,6 +208,7 @@ def _measure_strength(intervals: Sequence[FaultInterval], history: History, cont
     time, node = outline.time[done], outline.node[done]
     for kind in sorted({interval.kind for interval in intervals}):
         spans = [interval for interval in intervals if interval.in_place and interval.kind == kind]
+        # An op completed during a fault if more faults had begun than ended by then.
         begun = np.searchsorted(sorted(span.start for span in spans), time, "right")
         ended = np.searchsorted(sorted(NEVER if span.end is None else span.end for span in spans), time, "left")
         if counts := outline.counted(node[begun > ended]):
@@ -218,8 +225,9 @@ def _count_contended_keys(history: History) -> int:
     outline = history.outline
     if history.lines is not None and history.txns is None:  # a set's run has no keys, so each f counts as one
         kinds = (outline.kind[outline.named(f) & (outline.process >= 0)] for f in outline.names if f != "read")
+        # Count +1 for an invocation (kind 0) and -1 for a completion. The running sum is the number of pending ops.
         return sum(bool(((kind == 0) * 2 - 1).cumsum().max(initial=0) > 1) for kind in kinds)
-    open_ops: dict[int | str, tuple[str, bool]] = {}
+    open_ops: dict[int | str, tuple[str, bool]] = {}  # process -> the last key of its pending op, and whether that op writes
     contended: set[str] = set()
     invoked = outline.of_clients(INVOKE)
     invocations = history.where(invoked)

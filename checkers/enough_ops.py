@@ -1,7 +1,8 @@
 """Checks that enough operations of each kind succeeded, with and without faults, and suggests how to get more.
 
-A history in which almost nothing succeeded is valid under every model. The minimum counts come from the workload's `requires`, and are
-compared with the history's outline.
+A history in which almost nothing succeeded is valid under every model. The minimum counts come from the workload's `requires`. They are
+compared with the history's outline: arrays with the time, process, function and type of each *line* (an invocation or a completion). A
+*gap* is something that the run did not exercise (see `exercised.py`).
 """
 
 from __future__ import annotations
@@ -40,6 +41,7 @@ def mask_during(history: History, spans: Sequence[tuple[int, int]]) -> Mask:
     import numpy as np
 
     time = history.outline.time
+    # A time is inside a span if more spans have begun than ended by then. This holds even if spans overlap.
     begun = np.searchsorted(sorted(start for start, _ in spans), time, "right")
     during: Mask = begun > np.searchsorted(sorted(end for _, end in spans), time, "left")
     return during

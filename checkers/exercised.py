@@ -1,7 +1,8 @@
 """Measures a workload's conditions in a history: whether operations overlapped, reads followed writes, and final reads reached every node.
 
-The coverage checker uses this to report what a run did not exercise. Each condition takes one pass over the operations that it names, and
-the pass stops as soon as the condition has been met often enough.
+A *condition* is a situation that must occur for an anomaly to be able to show; workloads declare theirs with the classes of
+`conditions.py`. A condition that the run met rarely or never is a *gap*, which the coverage checker reports. Each condition takes one pass
+over the operations that it names, and the pass stops as soon as the condition has been met often enough.
 """
 
 from __future__ import annotations
@@ -82,13 +83,17 @@ def nodes_without_final(f: str, least: int, history: History, context: CheckCont
 
 
 def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
-    """Yield the successful completions of operations that overlapped a conflicting one. Linear in the number of key accesses."""
+    """Yield the successful completions of operations that overlapped a conflicting one. Linear in the number of key accesses.
+
+    The condition names two groups of operations, its *sides* 0 and 1. Two operations conflict if they access the same key from opposite
+    sides. A *slot* is a pair (key, side).
+    """
     sides = (frozenset(condition.first), frozenset(condition.second or condition.first))
     # Two counters for each (key, side): operations begun, and operations ended. An operation overlapped one of the other side if more
     # of those had begun at its end than had ended at its beginning. Operations that were never sent are taken out of both.
     begun: dict[tuple[Any, int], int] = {}
     ended: dict[tuple[Any, int], int] = {}
-    pending: dict[int | str, dict[tuple[Any, int], int]] = {}
+    pending: dict[int | str, dict[tuple[Any, int], int]] = {}  # process -> slot -> ops of the other side ended at its invocation
     for op in ops:
         if op.type == INVOKE:
             slots = {(key, side) for key, name in _list_accesses(op, condition.keys) for side in (0, 1) if name in sides[side]}
@@ -98,6 +103,7 @@ def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
             continue
         own_slots = pending.pop(op.process, {})
         unsent = op.type == FAIL and str(op.error).startswith("no-client")
+        # An op that is on both sides has counted itself as begun on the other side, so subtract it.
         if op.type == OK and any(
             begun.get((key, 1 - side), 0) - ((key, 1 - side) in own_slots) > ended_before for (key, side), ended_before in own_slots.items()
         ):
@@ -110,7 +116,10 @@ def find_overlaps(ops: Iterable[Op], condition: Overlap) -> Iterator[Op]:
 
 
 def find_reads_after_writes(ops: Iterable[Op], condition: ReadAfterWrite, across_nodes: bool) -> Iterator[Op]:
-    """Yield the successful completions of reads that began after a write of one of their keys was acknowledged."""
+    """Yield the successful completions of reads that began after a write of one of their keys was acknowledged.
+
+    With `across_nodes`, a node other than the read's must have acknowledged the write.
+    """
     written: dict[Any, set[str | None]] = {}  # key -> the nodes that acknowledged a write of it
     pending: dict[int | str, tuple[bool, list[Any]]] = {}  # process -> whether it follows a write, and the keys that it writes
     for op in ops:
@@ -133,6 +142,7 @@ def _list_accesses(op: Op, fields: Sequence[str]) -> list[tuple[Any, str]]:
     value = op.value
     if isinstance(value, list) and value and all(isinstance(part, list) and part and part[0] in MICRO_OPS for part in value):
         parts = [(str(part[1]) if fields and len(part) > 1 else None, part[0]) for part in value]
+        # A condition may name either the micro-ops or the whole op, so each key is listed under both names.
         return [*parts, *((key, op.f) for key, _ in parts)]
     named = [value[field] for field in fields if field in value] if isinstance(value, dict) else []
     return [(str(key), op.f) for each in named for key in (each if isinstance(each, list) else [each])] or [(None, op.f)]

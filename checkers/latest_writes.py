@@ -20,11 +20,13 @@ def check_latest_writes(
 ) -> list[AtEnd]:
     """Return which latest writes survived, for a run with final reads. Keys that not all responding nodes returned are left out.
 
-    `written` maps each key to the positions of the invocation and the acknowledgement of the write that was acknowledged last.
+    `measurements` has the staleness of every measured read. `latest_writes` maps each key to the positions of the invocation and the
+    acknowledgement of the write that was acknowledged last.
     """
     start = min((phase.start for phase in context.phases if phase.name == "final"), default=None)
     if start is None:
         return []
+    # Find each node's last read of each key in the final phase.
     last: dict[Hashable, dict[str, ReadStaleness]] = {}
     for measured in sorted(behind, key=lambda measured: measured.read.call):
         invoked = history.ops[measured.read.call]
@@ -34,12 +36,16 @@ def check_latest_writes(
     found, final, lost_keys = AtEnd("keys"), set[int](), set[Hashable]()
     for key, by_node in last.items():
         if key in written and by_node.keys() == read_nodes:
+            # A node has the latest write unless its final read is certainly behind; `versions[0]` is the least number of
+            # missed writes.
             shown = {node: () if measured.versions[0] else (key,) for node, measured in by_node.items()}
             lost_keys |= found.add((key,), shown, [*read_nodes, *context.nodes])
             final |= {measured.read.call for measured in by_node.values()}
+    # All other stale reads count as late writes rather than lost ones.
     late = [measured for measured in behind if measured.versions[0] and measured.read.call not in final]
     found.late, found.late_reads, found.reads = len({measured.key for measured in late}), len(late), len(behind)
     found.late_s = max((round(measured.nanoseconds[0] / 1e9, 6) for measured in late), default=None)
+    # Use all reads of the lost keys to find when each write went missing.
     reads: dict[Hashable, list[ReadResult]] = {key: [] for key in lost_keys}
     for measured in behind if lost_keys else ():
         if measured.key in lost_keys:

@@ -1,7 +1,8 @@
 """Measures whether a run's faults provoked what they are meant to: a failover, a recovery, progress, an interrupted operation.
 
-A partition that is healed before the election counts as verified and exercised, yet cannot show a stale leader. The evidence used here is
-the faults' intervals, the observed changes of primary, and the history's outline.
+A partition that is healed before the election counts as verified and exercised, yet cannot show a stale leader. So each kind of fault
+declares *goals*, the fault conditions of `conditions.py`, and a goal that the run did not meet is reported as a `Gap`. The evidence is the
+faults' intervals, the observed changes of primary, and the history's outline (its times, nodes and outcomes as arrays).
 """
 
 from __future__ import annotations
@@ -50,14 +51,20 @@ def find_fault_gaps(
 def _find_failover_gaps(
     goals: Mapping[str, Failover], faults: Faults, failovers: Sequence[int], hint: str, context: CheckContext
 ) -> Iterator[Gap]:
+    """Yield a gap if the faults caused no failover, or else one for each kind that needs its own failover and had none.
+
+    `goals` and `faults` are by kind of fault. `failovers` has the times at which the primary changed, ascending.
+    """
     failover_s = next((float(event["T"]) for event in context.events if event.get("event") == "failover"), 0.0)
     observed = any(event.get("event") == "primary-changed" for event in context.events)
     first = min(each.start for kind in goals for each in faults[kind])
 
     def is_met(kinds: Sequence[str], own: bool) -> bool:
         spans = [each for kind in kinds for each in faults[kind]]
+        # If no primary was ever observed, a fault that lasted long enough is assumed to have caused a failover.
         if not observed:
             return _longest_s(spans) >= MIN_FAILOVER_TIMES * failover_s
+        # Without `own`, any failover since the first fault counts. With it, one must happen during a fault of these kinds.
         if not own:
             return bool(failovers) and failovers[-1] >= first
         return any(_any_between(failovers, each.start, (each.end or NEVER) + round(PRIMARY_DETECTION_DELAY_S * 1e9)) for each in spans)
@@ -92,6 +99,7 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
     starts, ends = np.array([each.start for each in spans]), np.array([each.end or NEVER for each in spans])
     if isinstance(goal, Progress):
         time = np.sort(outline.time[done], kind="stable")  # linear, as it is sorted already
+        # A success lies within a fault if more successes had happened by its end than before its start.
         if not (np.searchsorted(time, ends, "right") > np.searchsorted(time, starts)).any():
             return f"no operation succeeded during a {kind} fault"
     elif isinstance(goal, Recovery):
@@ -109,6 +117,7 @@ def _describe_unmet(goal: FaultCondition, kind: str, spans: Sequence[FaultInterv
         call, completion = outline.calls()
         failed = (completion >= 0) & ~done[completion]
         begun, ended = np.sort(outline.time[call[failed]]), np.sort(outline.time[completion[failed]])
+        # An unsuccessful op overlaps a fault if more of them had begun by its end than had ended before its start.
         if not (np.searchsorted(begun, ends, "right") > np.searchsorted(ended, starts)).any():
             return f"no operation was interrupted by a {kind} fault"
     return ""

@@ -49,11 +49,12 @@ class Stats:
         by_f         {f: {"ok", "fail", "info"}}
         errors       {text: n} for the 8 most frequent errors
         ok_fraction  {f: the fraction of attempts that succeeded}
-        count_ops_by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
+        by_phase     for a run, {phase: {f: {"ok", "fail", "info"}}}
         """
         invocations, by_f, errors = history.shared.get(self.name) or tally(history)
         for f, count in invocations.items():
             ended = by_f.setdefault(f, Counter())
+            # An invocation that never completed has an unknown outcome.
             ended["info"] += count - sum(ended.values())
         facts: dict[str, Any] = {
             "ops": sum(invocations.values()),
@@ -146,6 +147,7 @@ def _tally_columns(columns: Columns) -> Tally:
     import numpy as np
 
     shape = (len(columns.fs), len(TYPES))
+    # Encode each (function, type) pair as one number, so that a single pass counts them all.
     counts = np.bincount(columns.f.astype(np.int64) * len(TYPES) + columns.kind, minlength=shape[0] * shape[1]).reshape(shape)
     named = list(zip(columns.fs, counts, strict=True))
     invocations = Counter({f: int(row[0]) for f, row in named if row[0]})

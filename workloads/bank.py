@@ -57,6 +57,7 @@ class BankWorkload(Workload):
     def _sample_op(self, dice: Dice, n: int) -> Mapping[str, Any]:
         if dice.below(OPS_PER_READ) == 0:
             return {"f": "read"}
+        # A step of at least 1 keeps the destination different from the source.
         source, step = dice.below(len(self.accounts)), 1 + dice.below(len(self.accounts) - 1)
         destination = self.accounts[(source + step) % len(self.accounts)]
         return {"f": "transfer", "value": {"from": self.accounts[source], "to": destination, "amount": 1 + dice.below(MAX_AMOUNT)}}

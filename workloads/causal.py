@@ -90,9 +90,12 @@ class _Conversation(NamedTuple):
 
 
 class _ConversationGenerator(Generator):
-    """Generates the operations of the live conversations.
+    """Generates the operations of the conversations that are in progress.
 
-    `at` maps each process to (conversation, line, whether it has seen it): the line that it is reading, or has read and not yet answered.
+    rules  the constant settings
+    talks  the conversations in progress
+    at     process -> (conversation number, line, whether its read found the line), for the line that it is reading or has just read
+    n      the number of ops so far, which seeds the next op's random choices
     """
 
     __slots__ = ("at", "n", "rules", "talks")
@@ -115,10 +118,13 @@ class _ConversationGenerator(Generator):
         """Return the process's next step: (index of a conversation, line, whether to write it)."""
         number, line, seen = self.at.get(process, (-1, 0, False))
         slot = next((i for i, talk in enumerate(self.talks) if seen and talk.number == number), -1)
+        # The process has seen the newest line, so it answers it.
         if slot >= 0 and line + 1 == self.talks[slot].lines < MAX_LINES:
             return slot, line + 1, True
+        # It cannot answer, so it reads the previous line, which causality requires it to find.
         if slot >= 0 and line:
             return slot, line - 1, False
+        # Otherwise it reads the newest line of a random conversation, or writes the first line if there is none.
         slot = dice.below(len(self.talks))
         return slot, max(0, self.talks[slot].lines - 1), self.talks[slot].lines == 0
 

@@ -80,7 +80,7 @@ class CounterWorkload(Workload):
 
 
 class _Settings(NamedTuple):
-    """The constant settings."""
+    """The constant settings. `subtract` allows negative adds, and `reads` is the share of ops that read."""
 
     seed: int
     subtract: bool

@@ -104,7 +104,12 @@ class _Settings(NamedTuple):
 
 
 class _Load(Generator):
-    """Generates deposits and reads. `live` has (number, deposits so far) of each live account, and `fresh` is the next unused number."""
+    """Generates deposits and reads.
+
+    live   (account number, deposits so far) of each account in use
+    fresh  the next unused account number
+    n      the number of ops so far, which seeds the next op's random choices
+    """
 
     __slots__ = ("fresh", "live", "n", "rules")
 

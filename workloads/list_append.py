@@ -104,7 +104,12 @@ class ListAppendWorkload(Workload):
 
 
 class _Settings:
-    """Settings shared by all transactions of a run."""
+    """Settings shared by all transactions of a run.
+
+    longest      the maximum number of micro-ops in a transaction
+    most_writes  the number of writes after which a key is replaced
+    write        the name of the writing micro-op: "append" or "w"
+    """
 
     __slots__ = ("longest", "most_writes", "prefix", "seed", "write")
 
@@ -113,7 +118,13 @@ class _Settings:
 
 
 class _Txns(Generator):
-    """Generates transactions. `live` has (number, appends) of each live key, most frequent first; `fresh` is the next unused number."""
+    """Generates transactions.
+
+    shape  the constant settings
+    live   (key number, writes so far) of each key in use, the most frequently chosen first
+    fresh  the next unused key number
+    n      the number of transactions so far, which seeds the next one's random choices
+    """
 
     __slots__ = ("fresh", "live", "n", "shape")
 
@@ -144,5 +155,5 @@ class _Txns(Generator):
 def _sample_geometric(dice: Dice, n: int) -> int:
     """Return a geometrically distributed number below n: 0 half of the time, 1 a quarter, and so on."""
     bits = dice.bits()
-    at = (bits & -bits).bit_length() - 1 if bits else 63  # trailing zeros
+    at = (bits & -bits).bit_length() - 1 if bits else 63  # bits & -bits isolates the lowest set bit
     return at % n

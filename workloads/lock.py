@@ -56,6 +56,7 @@ class LockWorkload(Workload):
         return f"{self.context.prefix}lock{number}"
 
     def _make_lock_load(self, lock: str) -> Generator:
+        # Give each lock its own seed, from the number at the end of its name.
         seed = self.context.seed * 1_000_003 + int(lock[len(self._name_lock(0)) - 1 :])
         return _LockLoad(seed, self.use, MAX_OPS_PER_LOCK - Dice(seed).below(MAX_OPS_PER_LOCK // 2))
 
@@ -83,7 +84,10 @@ class LockWorkload(Workload):
 
 
 class _LockLoad(Generator):
-    """Generates one lock's operations. Processes that believe they hold it check or use it, and the others try to acquire it."""
+    """Generates one lock's operations. Processes that believe they hold it check or use it, and the others try to acquire it.
+
+    `left` is the number of ops still to generate, and `crashed` counts the ops with unknown outcome.
+    """
 
     __slots__ = ("crashed", "holders", "left", "seed", "use")
 

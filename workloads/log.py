@@ -138,11 +138,17 @@ class _PollToEnd(Generator):
             return self
         if event.type != OK:
             return _PollToEnd(self.topics, self.node, self.tries - 1)
+        # An empty poll means that the end is reached; setting `tries` to 0 stops the generator.
         return _PollToEnd(self.topics, self.node, self.tries if event.f == "assign" or event.value[0][1] else 0, assigned=True)
 
 
 class _Settings(NamedTuple):
-    """The constant settings; `group`: the consumers' group, "" if each reads alone."""
+    """The constant settings.
+
+    group        the name of the consumer group, or "" if each consumer reads alone
+    txn          whether sends and polls are grouped into transactions
+    most_writes  the number of sends after which a topic is replaced, or 0 for no limit
+    """
 
     seed: int
     prefix: str
@@ -176,6 +182,7 @@ class _Load(Generator):
             at = dice.below(len(sent))
             number, count = sent[at]
             mops.append(["send", f"{rules.prefix}{number}", count])
+            # A full topic is replaced by one with the next unused number.
             sent[at] = (max(sent)[0] + 1, 0) if count + 1 == rules.most_writes else (number, count + 1)
         f = "txn" if rules.txn else mops[0][0]
         return Op(-1, ctx.time, process, INVOKE, f, mops), _Load(rules, tuple(sent), self.n + 1, self.reading)

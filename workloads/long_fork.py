@@ -71,6 +71,7 @@ class _Load(Generator):
         live, fresh, at = list(self.live), self.fresh, self.n % len(self.live)
         number, done = live[at]
         keys = [f"{self.prefix}g{number}.{i}" for i in range(self.size)]
+        # A group's first ops each write one of its keys, and the rest read all of them.
         mops: list[list[Any]] = [["w", keys[done], 1]] if done < self.size else [["r", key, None] for key in keys]
         live[at] = (number, done + 1)
         if done + 1 == self.size + READS_PER_GROUP:

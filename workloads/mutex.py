@@ -84,7 +84,7 @@ class FencedMutexWorkload(MutexWorkload):
 
 
 class _MutexLoad(Generator):
-    """Generates one lock's operations. Its holder releases it, and the others try to acquire it."""
+    """Generates one lock's operations, of which `left` remain. Its holder releases it, and the others try to acquire it."""
 
     __slots__ = ("holders", "left")
 

@@ -106,7 +106,7 @@ class OrdersWorkload(Workload):
 
 
 class _Settings(NamedTuple):
-    """Settings shared by the whole run."""
+    """Settings shared by the whole run. `reads` and `changes` are the shares of ops that read offers and that change an order."""
 
     seed: int
     prefix: str
@@ -134,6 +134,7 @@ class _Customers(Generator):
 
     n, offered  the number of operations, and of offers, so far
     opening     the number of offers that have not been acknowledged yet
+    live        the acknowledged offers that customers still order from
     changeable  the orders that may be changed next
     unheard     (offer, order) of the orders with an unknown outcome, which are retried next
     """
@@ -169,6 +170,7 @@ class _Customers(Generator):
             f, value = "offer", {"offer": f"{rules.prefix}{self.offered}", "units": units, "lasts": dice.choice(OFFER_DURATIONS_S)}
             changes.update(offered=self.offered + 1, opening=self.opening + 1)
         elif sample < rules.reads or not (live or self.unheard):
+            # Read a window of offers that moves through all of them but the newest.
             first = max(1, self.offered - 1)
             f, value = (
                 "read",
@@ -195,5 +197,6 @@ class _Customers(Generator):
         if event.f == "order" and event.type == INFO:
             return self._replace(unheard=(*self.unheard, (value["offer"], value["order"])))
         if not succeeded or len(self.changeable) >= MAX_CHANGEABLE:
+            # An order is changed again only after an acknowledgement, so that its texts take effect in order.
             return self  # a change after one with an unknown outcome could be overtaken by it
         return self._replace(changeable=(*self.changeable, _ChangeableOrder(value["offer"], value["order"], value.get("text", 0))))

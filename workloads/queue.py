@@ -109,6 +109,7 @@ class _KeyLoad(Generator):
         self.workload, self.seed, self.left, self.put, self.crashed, self.empty = workload, seed, left, put, crashed, empty
 
     def op(self, ctx: Context) -> tuple[Any, Any]:
+        # `left` keeps falling below 0 while the queue is drained, which bounds the drain.
         if (self.left <= 0 and self.empty) or self.crashed >= MAX_CRASHES or self.left < -MAX_DRAIN_OPS:
             return None, None
         if not ctx.free:
@@ -132,6 +133,8 @@ def until_empty(fields: dict[str, Any]) -> Generator:
 
 
 class _UntilEmpty(Generator):
+    """Repeats the operation given by `fields` until it finds nothing, at most `tries` more times."""
+
     __slots__ = ("fields", "tries")
 
     def __init__(self, fields: dict[str, Any], tries: int = MAX_DRAIN_OPS) -> None:

@@ -104,6 +104,9 @@ class RegisterWorkload(Workload):
         if not self.hop:
             return ()
         nodes = len(self.context.nodes)
+        # Each op moves to the next node. With an even number of nodes, plain alternation would make a thread always write
+        # on the same nodes and read on the others, so every second round swaps the two. Every other pair of threads starts
+        # half a cycle later.
         turn = "WR" * (nodes // 2) + "RW" * (nodes // 2) if nodes % 2 == 0 else "WR"  # so that two nodes are both read
         half = len(turn) // 2
         return tuple((turn, turn[half:] + turn[:half])[place // 2 % 2] * ops for place in range(self.group))
@@ -194,7 +197,14 @@ class _KeySettings(NamedTuple):
 
 
 class _KeyLoad(Generator):
-    """Generates one key's operations. It is one class for speed: composing limit, process_limit and reserve takes three times as long."""
+    """Generates one key's operations. It is one class for speed: composing limit, process_limit and reserve takes three times as long.
+
+    left            the number of ops still to generate
+    written, reads  the number of changes (writes and cas) and of reads so far
+    crashed         the number of ops with unknown outcome
+    recent          the last few acknowledged values, from which a cas takes its expected value
+    played          each thread's progress in its script
+    """
 
     __slots__ = ("crashed", "left", "played", "reads", "recent", "rules", "written")
 

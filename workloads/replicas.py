@@ -47,6 +47,7 @@ class ReplicasWorkload(Workload):
         keys = max(1, int(self.context.options.get("keys", 3)))
 
         def write(dice: Dice, n: int) -> Mapping[str, Any]:
+            # Each batch of keys gets about WRITES_PER_KEY writes per key; then the next batch takes over.
             number = n // (keys * WRITES_PER_KEY) * keys + dice.below(keys)
             return {"f": "write", "value": {"key": f"{self.context.prefix}k{number}", "value": n}}
 

@@ -119,5 +119,6 @@ class _Load(Generator):
     def update(self, ctx: Context, event: Op) -> Generator:
         if event.type == INVOKE or event.type == "ok" or event.process not in self.doing:
             return self
+        # After an op that is not ok, the process abandons the rest of its task.
         doing = {process: left for process, left in self.doing.items() if process != event.process}
         return _Load(self.seed, self.prefix, self.live, self.fresh, doing, self.n)

@@ -66,6 +66,7 @@ class _Load(Generator):
         thread = ctx.thread_of(event)
         if event.type != INFO or not isinstance(thread, int) or thread >= len(self.keys):
             return self
+        # The write may still take effect after a later one, so the thread moves on to a new key.
         return self._with_key(thread, (self.keys[thread][0] + 1, 0))
 
     def _name_key(self, thread: int) -> str:

@@ -61,9 +61,10 @@ class Bank:
         complete_reads = [read for read in reads if _total(read) is not None]
         total = self.total if self.total is not None or not complete_reads else _total(complete_reads[0])
         findings = Findings(context.expected, SEVERITY)
+        # Repeatable read protects only existing rows, so it is ruled out only if every read saw the same accounts.
         extra_models = ("repeatable-read",) if len({frozenset(read.given) for read in reads}) == 1 else ()
         allow_negative = self.negative or not any(map(_total, complete_reads))  # with a total of 0, transfers can only create debts
-        worst: dict[str, list[tuple[float, Act]]] = {}
+        worst: dict[str, list[tuple[float, Act]]] = {}  # anomaly type -> (severity, read), in order of completion
         for read in reads:
             if (found := find_read_violation(read, self.accounts, total, allow_negative)) is not None:
                 type_, severity = found

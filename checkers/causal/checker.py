@@ -20,7 +20,13 @@ OPS = ("read-init", "read", "write")
 
 
 class State(NamedTuple):
-    """A possible state: the value, the number of the last write, the position of the last op, and the crashed writes that took effect."""
+    """A possible state of the register.
+
+    value     what the register holds
+    counter   the highest write number that has taken effect
+    position  the position that the last op returned, to which the next op must link
+    crashed   the invocation indices of the crashed writes (those with unknown outcome) that have taken effect
+    """
 
     value: Hashable
     counter: int
@@ -110,10 +116,14 @@ def find_first_violation(acts: Sequence[Act]) -> tuple[Act, str, list[State]] | 
             left_out.add(act.asked)
         if not act.ok:
             continue
+        # Any of the crashed writes so far may have taken effect just before this op. Keep the states that then allow the
+        # op.
         states = _expand_crashed_writes(states, pending)
         outcomes = [apply_op(state, act, left_out) for state in states]
         following = [outcome for outcome in outcomes if isinstance(outcome, State)]
         if not following:
+            # The states may fail on different rules. Report the rule of the state that got furthest: `apply_op` checks the
+            # link first.
             return act, next(type_ for type_ in (READ, WRITE, LINK) if type_ in outcomes), states
         states = list(dict.fromkeys(following))
     return None
@@ -148,6 +158,8 @@ def apply_op(state: State, act: Act, left_out: set[int]) -> State | str:
     """Return the state after the op, or the rule that the op violates."""
     ext = act.ext if isinstance(act.ext, dict) else {}
     link, position = ext.get("link", "init"), to_hashable(ext.get("position"))
+    # The link must name the previous op's position. After a crashed write that position is unknown, so any link is
+    # accepted.
     if link != "init" and UNKNOWN_POSITION != state.position != to_hashable(link):
         return LINK
     if act.f == "write":
@@ -190,6 +202,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     def explained(state: State, at: int, left: tuple[Act, ...]) -> bool:
         if at == len(acts):
             return True
+        # Either a crashed write takes effect now, or the next op does.
         if any(explained(apply_crashed_write(state, crashed), at, tuple(act for act in left if act is not crashed)) for crashed in left):
             return True
         act = acts[at]

@@ -96,6 +96,8 @@ def find_reversed_pair(read: Act, seen: Mapping[Hashable, None], rows: Rows) -> 
         if rows.tries[to_hashable(act.asked)] == 1 and (act.process not in of_process or act.call > of_process[act.process].call):
             of_process[act.process] = act
     found = None
+    # Every insert that completed before the latest visible one began must be visible too. `done` is in order of
+    # completion, so these inserts are a prefix of it.
     for act, element in rows.done:
         if act.ret > latest.call:
             break

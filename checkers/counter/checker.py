@@ -1,4 +1,11 @@
-"""Compute the bounds of each counter read from the adds around it and from earlier reads. The package docstring describes the rules."""
+"""Compute the bounds of each counter read from the adds around it and from earlier reads. The package docstring describes the rules.
+
+An "add" may have a negative amount. Totals of subtractions are negative numbers, and the checker stores read values relative to the
+counter's initial value. A session is the sequence of ops of one process.
+
+Example: `add 1` completes, `add 2` and `add -4` begin, and then a read runs while both are still pending. The read must include the 1 and
+may include either of the others, so its bounds are 1 - 4 = -3 and 1 + 2 = 3.
+"""
 
 from __future__ import annotations
 
@@ -36,9 +43,10 @@ class BoundedRead(NamedTuple):
 class SessionCheck(NamedTuple):
     """The result of comparing a read with only its own process's ops.
 
-    models, low, high  the weakest models whose bounds it violates, if any, and those bounds
-    back               the weakest models that it violates by being too low after an earlier read
-    demands            (that earlier read, the amount that the process certainly added since)
+    models     the weakest models whose bounds the read violates; empty if there are none
+    low, high  those bounds
+    back       the weakest models that the read violates by being too low after an earlier read of its process; empty if there are none
+    demands    (that earlier read, the amount that the process certainly added since); it matters only if `back` is not empty
     """
 
     models: tuple[str, ...]
@@ -68,6 +76,7 @@ class Counter:
             read, low, high = compute_bounds(adds, [read for read in reads if read.call == first.witness["read"]])[0]
             if any(act.ok and act.ret < read.call for act in (*reads, *(add for add, _ in adds))):
                 return  # an add that was lost or applied twice looks the same, and another initial value would hide it
+            # Shift the initial value by the least amount that brings the read within its bounds.
             start = self.starts + read.given - (high if read.given > high else low)
             hint = f"assumes that the counter starts as {self.starts}; if it starts as {start}: -o initial={start}"
             yield Otherwise({"initial": start}, hint)
@@ -89,6 +98,7 @@ class Counter:
             for act in acts:
                 if act.f == "add":
                     outcomes[act.outcome] += 1
+            # Whatever the order of ops, the counter stays between the sum of all subtractions and the sum of all additions.
             ever = (sum(n for _, n in adds if n < 0), sum(n for _, n in adds if n > 0))
             possible = [read for read in reads if ever[0] <= read.given <= ever[1]]
             own = check_sessions(adds, possible, ever)
@@ -97,6 +107,7 @@ class Counter:
             if not context.phases and not context.is_run:
                 final, undecided = _find_file_final_reads(history, adds, found, context)
                 unknown = unknown or (undecided and format_key_prefix(key) + undecided)
+            # First rule: each read lies within its bounds.
             for bounded in found:
                 value = bounded.read.given
                 values.append(value)
@@ -112,6 +123,8 @@ class Counter:
                     findings.add(OUTSIDE, session_check.models or LINEARIZABLE, build, always=bounded.read.call in final)
                 else:
                     in_bounds.append(bounded.read)
+            # Second rule, only if nothing is ever subtracted: no read is too low after an earlier one. Pairs within one
+            # process come first, since they rule out weaker models. Real time is then used for the remaining reads.
             for later in possible:
                 back, demands = own[later.call].back, own[later.call].demands
                 if back and demands is not None:
@@ -153,6 +166,8 @@ def compute_bounds(adds: Adds, reads: Sequence[Act]) -> list[BoundedRead]:
     begun = [(act.call, max(amount, 0), min(amount, 0)) for act, amount in adds]  # position, amount added, amount subtracted
     sure = sorted((act.ret, max(amount, 0), min(amount, 0)) for act, amount in adds)
     started, ended = _prefix_sums(begun), _prefix_sums(sure)
+    # Lower bound: the additions completed before the read began, plus the subtractions begun before it ended. The upper
+    # bound is the reverse. An add with unknown outcome completes at NEVER, so it only ever widens the bounds.
     return [BoundedRead(read, ended(read.call)[0] + started(read.ret)[1], started(read.ret)[0] + ended(read.call)[1]) for read in reads]
 
 
@@ -198,7 +213,10 @@ def _format_read(read: Act, start: int) -> str:
 
 
 def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> dict[int, SessionCheck]:
-    """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index."""
+    """Compare each read with its own process's ops, in O(n log n). Return the results by invocation index.
+
+    `overall_bounds` is (the sum of all subtractions, the sum of all additions), outside which the counter can never be.
+    """
     sessions: dict[int | str, list[tuple[Act, int | None]]] = {}
     for act, amount in sorted([*adds, *((read, None) for read in reads)], key=lambda entry: entry[0].call):
         sessions.setdefault(act.process, []).append((act, amount))
@@ -211,6 +229,7 @@ def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> d
         demand: tuple[Act, int] | None = None  # the earlier read that implies the highest minimum, and the adds since
         for act, amount in session:
             if amount is not None:
+                # Index 0 holds the subtractions and index 1 the additions.
                 later[amount > 0] -= amount
                 if act.ok:
                     done[amount > 0] += amount
@@ -218,6 +237,7 @@ def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> d
                 continue
             found[act.call] = _check_against_session(act, ever, done, later, (highest, demand) if ever[0] == 0 else (None, None))
             highest = act if highest is None or act.given > highest.given else highest
+            # Later adds raise the minimum of all earlier reads alike, so only the read with the highest minimum is kept.
             demand = (act, 0) if demand is None or act.given >= demand[0].given + demand[1] else demand
     return found
 
@@ -225,15 +245,26 @@ def check_sessions(adds: Adds, reads: Sequence[Act], ever: tuple[int, int]) -> d
 def _check_against_session(
     read: Act, ever: tuple[int, int], done: list[int], later: list[int], before: tuple[Act | None, tuple[Act, int] | None]
 ) -> SessionCheck:
+    """Check one read against the ops of its own process.
+
+    overall_bounds  (all subtractions, all additions) of all processes
+    own_done        [subtractions, additions] that the process completed before the read
+    own_later       [subtractions, additions] that the process begins after the read
+    earlier_reads   (its highest earlier read, (the earlier read that implies the highest minimum, its adds since)); each may be None
+    """
     highest, demand = before
     back: tuple[str, ...] = ()
+    # Reading less than before violates monotonic reads. Reading less than an earlier read plus the process's own adds
+    # since then violates only PRAM, which is stronger.
     if highest is not None and read.given < highest.given:
         back, demand = ("monotonic-reads",), (highest, 0)
     elif demand is not None and read.given < demand[0].given + demand[1]:
         back = ("PRAM",)
+    # Read your writes: the process's completed adds are included, and any other add may or may not be.
     low, high = ever[0] + done[1], ever[1] + done[0]
     if not low <= read.given <= high:
         return SessionCheck(("read-your-writes",), low, high, back, demand)
+    # PRAM also excludes the adds that the process has yet to make.
     low, high = low - later[0], high - later[1]
     return SessionCheck(() if low <= read.given <= high else ("PRAM",), low, high, back, demand)
 
@@ -256,6 +287,7 @@ def find_decreasing_reads(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, A
 
     All adds must be non-negative. The cost is O(n log n).
     """
+    # Sweep over the history. The event kinds are 0: an add completes, 1: a read completes, 2: a read begins.
     events: list[tuple[int, int, Any]] = [(act.ret, 0, (act.call, amount)) for act, amount in adds if amount]
     events += [(read.ret, 1, read) for read in reads]
     events += [(read.call, 2, read) for read in reads]
@@ -273,11 +305,22 @@ def find_decreasing_reads(adds: Adds, reads: Sequence[Act]) -> list[tuple[Act, A
 
 
 class _MinimumTracker:
-    """Tracks the minimum that earlier reads imply for a read that begins now: their value plus the adds that certainly followed.
+    """Tracks the minimum that earlier reads imply for a read that begins now.
 
-    The reads form a chain from old to new, in which each implies a higher minimum than those before it. An add that follows a read also
-    follows all older ones, so a read whose minimum does not exceed an older one's never matters again and leaves the chain. `gaps` holds
-    the differences along the chain. The newest read, `last`, has the highest minimum, `top`. Each read enters and leaves at most once.
+    A completed read implies a minimum: its value plus the adds that certainly followed it. An add that follows a read also follows all
+    older reads. So once a read's minimum does not exceed that of an older read, it never will, and the read no longer matters. The reads
+    that still matter form a *chain* from old to new, along which the minimum rises. Each read enters and leaves the chain at most once.
+
+    Example: the chain holds reads of 3 and 5. An add of 4 completes that began after the first read ended but before the second did. The
+    first read's minimum becomes 7, and the second read leaves the chain.
+
+    earlier  the reads that ever entered the chain, in order of completion; the other lists use the same indices
+    ends     the position of each read's completion
+    gaps     each read's minimum less that of its predecessor in the chain, so that one subtraction raises all older reads
+    older    the read itself if it is in the chain, else a union-find link to an older read
+    newer    the next read in the chain, or -1
+    last     the newest read in the chain, or -1
+    top      its minimum, which is the highest
     """
 
     def __init__(self) -> None:
@@ -303,6 +346,7 @@ class _MinimumTracker:
 
     def record_add(self, began: int, amount: int) -> None:
         """Record a completed add that began at this position."""
+        # Find the newest read in the chain that completed before the add began.
         at = self._find_in_chain(bisect_left(self.ends, began) - 1)
         if at < 0:
             return
@@ -313,6 +357,7 @@ class _MinimumTracker:
         after = self.newer[at]
         self.gaps[after] -= amount
         while self.gaps[after] <= 0:
+            # Unlink the successor, and carry its gap over to the next read, or to `top` if it was the last.
             gap, beyond = self.gaps[after], self.newer[after]
             self.older[after], self.newer[at] = at, beyond
             if beyond < 0:
@@ -322,6 +367,7 @@ class _MinimumTracker:
             after = beyond
 
     def _find_in_chain(self, at: int) -> int:
+        """Return the newest read in the chain that is no newer than this one, or -1. Compress the path to it."""
         start = at
         while at >= 0 and self.older[at] != at:
             at = self.older[at]
@@ -388,6 +434,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     begun = adds[: bisect_left(adds, read.ret, key=lambda act: act.call)]
     unsure = [act.asked for act in begun if act.ret >= read.call]
     total = sum([act.asked for act in begun])
+    # Of the adds that had begun, only those that had not completed before the read began may be missing from it.
     low, high = total - sum(n for n in unsure if n > 0), total - sum(n for n in unsure if n < 0)
     return not low <= read.given <= high and (anomaly.rules_out == list(LINEARIZABLE) or _violates_own_adds(anomaly, read, adds))
 

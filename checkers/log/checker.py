@@ -102,6 +102,7 @@ def _unknown_reason(logs: Logs, unseen_values: Sequence[KeyValue], found: Sequen
         return f"{format_value(value)} is sent to {format_value(key)} twice ({calls}): a poll of it does not show which one it saw"
     if not logs.read:
         return "no successful poll returned a value, so nothing was observed"
+    # An unpolled value without a finding may be lost, or the consumers may just not have reached it.
     undecided_count = len(unseen_values) - sum(one.type == UNSEEN for one in found)
     if undecided_count:
         seen = {(one.key, one.values[0]) for one in found if one.type == UNSEEN}

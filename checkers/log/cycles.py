@@ -41,6 +41,7 @@ def infer_dependencies(logs: Logs) -> tuple[Edges, Edges]:
                 polled.setdefault((writer.number, reader.number), Dependency(WR, *name))
     log_order: Edges = {}
     for key, offsets in logs.at.items():
+        # Edges between neighbouring offsets are enough, since the rest of the log's order follows by transitivity.
         for before, after in pairwise(sorted(offsets)):
             pair = [(key, value) for value in (*offsets[before], *offsets[after])]
             if len(pair) > 2 or any(len(logs.places[name]) > 1 for name in pair):  # conflicting offsets leave the order unknown

@@ -79,6 +79,7 @@ def _explain_lost(one: Finding, logs: Logs) -> str:
 
 
 def _value_distance(one: Finding, logs: Logs) -> int:
+    """Return how many ranks (see logs.py) the finding's second value lies after its first, or 1 if either has no unique offset."""
     before, after = (logs.places.get((one.key, value), []) for value in one.values)
     if len(before) != 1 or len(after) != 1:
         return 1

@@ -1,5 +1,8 @@
 """Reconstruct the log of each key: its values by offset, with their senders and pollers and whether they certainly committed.
 
+An *entry* is one sent or polled value. Offsets may have gaps, so entries are compared by *rank*: the index of an offset among the offsets
+of its key that are known to hold a value. If a key has values at the offsets 0, 3 and 4, their ranks are 0, 1 and 2.
+
 Each value should be sent to a key only once. If it was sent twice, its writer is unknown and only its offsets are checked.
 """
 
@@ -41,6 +44,7 @@ class Logs:
                 if op.ok:
                     self.read.setdefault(name, []).append(op)
         self.repeated = {name: senders for name, senders in self.senders.items() if len(senders) > 1}
+        # An op with unknown outcome has committed if an ok poll saw one of its values.
         self.committed = [op.ok or (not is_failed(op) and any(self._shows_commit(sent) for sent in op.sends)) for op in ops]
         self.at: dict[Hashable, dict[int, list[Hashable]]] = {}
         for op in ops:
@@ -62,6 +66,7 @@ class Logs:
         return name in self.read and len(self.senders[name]) == 1
 
     def _entries(self, op: LogOp) -> Iterable[Sent | Polled]:
+        """Yield the entries that are evidence of the log's content: all that the op polled, and its sends if it certainly committed."""
         yield from op.polls
         if self.committed[op.number]:
             yield from op.sends
@@ -70,6 +75,7 @@ class Logs:
         """Return the rank of an entry in its log, or None if its offset is unknown."""
         if entry.offset is not None:
             return self.rank.get(entry.key, {}).get(entry.offset)
+        # The entry has no offset of its own, so use the one at which other ops saw its value, if that is unique.
         if (entry.key, entry.value) in self.repeated:
             return None  # one of the copies may be at an offset that was never polled
         places = self.places.get((entry.key, entry.value), ())

@@ -143,6 +143,7 @@ def _rebalanced(ext: dict[str, Any]) -> Iterable[Any]:
 
 
 def _parse_sends_and_polls(call: Call) -> tuple[list[Sent], list[Polled], bool]:
+    """Return the values that a call sent, those that it polled, and whether the result of one of its polls is unknown."""
     invoke, done = call
     requested = _validate_mops(invoke.index, invoke.value)
     returned = _validate_mops(done.index, done.value) if done is not None and isinstance(done.value, list) else requested

@@ -23,7 +23,11 @@ SAMPLES = 32
 
 
 class EmptyPoll(NamedTuple):
-    """An empty ok poll by an assigned consumer. `whole` are the keys that it reads from the beginning, `last` its last polled ranks."""
+    """An ok poll that returned nothing, by a consumer whose keys were assigned rather than subscribed to.
+
+    whole  the keys that the consumer is known to read from the beginning
+    last   key -> the rank (see logs.py) of the value that the consumer polled last
+    """
 
     op: LogOp
     whole: frozenset[Hashable]
@@ -49,6 +53,7 @@ def find_confirmed_unseen(logs: Logs, names: list[KeyValue]) -> Iterator[Finding
             continue
         places = logs.places.get((key, value), ())
         rank = logs.rank[key][places[0]] if len(places) == 1 else None
+        # Only polls that began after the acknowledgement count, and these are at the end of the list.
         for empty in reversed(empties):
             if empty.op.call < writer.ret:
                 break
@@ -59,12 +64,15 @@ def find_confirmed_unseen(logs: Logs, names: list[KeyValue]) -> Iterator[Finding
 
 
 def _find_empty_polls(logs: Logs) -> Iterator[EmptyPoll]:
+    """Yield the empty ok polls in order of invocation, each with what is known of its consumer's position."""
     consumers: dict[int, Consumer] = {}
     from_beginning: dict[int, frozenset[Hashable]] = {}
     for op in logs.ops:
         consumer = consumers.setdefault(op.process, Consumer())
         if op.f in ("assign", "subscribe", "crash") and op.outcome != "fail":
             consumer.forget(op)
+            # An assign that seeks starts all its keys from the beginning. Otherwise only the keys that stay assigned keep
+            # that status.
             held = from_beginning.get(op.process, frozenset())
             from_beginning[op.process] = frozenset(op.keys) if op.seeks else held & frozenset(op.keys)
         elif op.ok and op.asks:
@@ -74,6 +82,8 @@ def _find_empty_polls(logs: Logs) -> Iterator[EmptyPoll]:
                 known = {key: rank for key, rank in ranks.items() if rank is not None}
                 yield EmptyPoll(op, from_beginning.get(op.process, frozenset()), known)
         elif op.asks and not op.ok:
+            # The poll was not ok but may have moved the consumer: on the keys that it returned, or on any key if its result
+            # is unknown.
             consumer.forget_advanced(op)
             from_beginning[op.process] = (
                 frozenset() if op.blind else from_beginning.get(op.process, frozenset()) - {polled.key for polled in op.polls}
@@ -106,6 +116,7 @@ def _unseen_over_time(logs: Logs) -> list[list[float]]:
             events.append((*acked, 1))
             if readers := logs.read.get(name):
                 first = min((reader.ret, reader.ended) for reader in readers)
+                # A value can be polled before its send is acknowledged; the count must not drop before it has risen.
                 events.append((*max(first, acked), -1))
     events.sort()
     level, series = 0, []
@@ -117,6 +128,7 @@ def _unseen_over_time(logs: Logs) -> list[list[float]]:
 
 def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:
     """Yield (lag in ns, key, poll). The lag is the age, when an ok poll began, of the first value that its process still had not seen."""
+    # For each (key, rank), find the earliest time at which a completion showed that it exists.
     known: dict[tuple[Hashable, int], int] = {}
     for op in logs.ops:
         for entry in (*op.polls, *(op.sends if op.ok else ())):
@@ -133,6 +145,7 @@ def _lags(logs: Logs) -> Iterator[tuple[int, Hashable, LogOp]]:
             for key, (_, last) in consumer.polled.items():
                 rank = logs.index(last)
                 if rank is not None:
+                    # The next rank is the first that the consumer has not seen. If it was not known to exist yet, the lag is 0.
                     yield max(0, op.began - known.get((key, rank + 1), op.began)), key, op
 
 

@@ -1,7 +1,8 @@
 """The log rules that need no cycle search: on offsets and values, within one op, and between successive ops of a process.
 
-Each finding quotes the ops and values that show it. Successive values should be one rank apart (logs.py): more is a skip, and less is a
-step back.
+Each finding quotes the ops and values that show it. A value's *rank* is its index in its key's log, ignoring unused offsets (logs.py).
+Successive values should be one rank apart: more is a skip, and less is a step back. The prefix `int-` marks an anomaly that is internal to
+one op. A poll is *blind* if its result is unknown.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ def find_violations(logs: Logs) -> Iterator[Finding]:
 
 
 def _check_offsets(logs: Logs) -> Iterator[Finding]:
+    """Yield the offsets that hold several values, and the values that were sent at most once but have several offsets."""
     for key, offsets in logs.at.items():
         for offset, values in sorted(offsets.items()):
             if len(values) > 1:
@@ -84,6 +86,8 @@ def _check_values(logs: Logs) -> Iterator[Finding]:
         own = _offsets_of(op.sends)
         for name, offsets in _offsets_of(op.polls).items() if own else ():
             alone = all(sender is op for sender in logs.senders.get(name, ()))
+            # If another op sent the same value, the poll may have seen that copy. Only a matching offset then shows that it
+            # saw its own.
             if name in own and (alone or (own[name] & offsets) - {None}):
                 yield Finding(PRECOMMITTED, name[0], (op,), (name[1],))
 
@@ -110,6 +114,7 @@ def _find_lost_writes(logs: Logs) -> Iterator[Finding]:
         if writer is None or key not in bound or (key, value) in logs.shown or not logs.committed[writer.number]:
             continue
         rank = logs.rank[key][places[-1]]
+        # Consumers got past this value without seeing it. It is lost, unless a blind poll may have consumed it.
         if rank <= bound[key][0] and not any(low < rank < high for low, high in hidden.get(key, ())):
             later = bound[key][1]
             yield Finding(LOST, key, (writer, logs.read[key, later][0]), (value, later))
@@ -131,6 +136,8 @@ def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]
             ranks.clear()
             since.pop(op.process, None)
         elif op.blind and not op.ok:
+            # A blind poll opens an interval on every key. An interval that is still open keeps its earlier start; a closed
+            # one is marked by a rank beyond the end of the log.
             unsettled = {key: rank for key, rank in since.get(op.process, {}).items() if rank < len(logs.rank[key])}
             since[op.process] = {**ranks, **unsettled}
         elif op.ok:
@@ -139,6 +146,8 @@ def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]
                     next((at for entry in key_entries if (at := logs.index(entry)) is not None), None),
                     logs.index(key_entries[-1]),
                 )
+                # This poll shows where the consumer is now, which closes the interval. A key that it had never polled starts at
+                # -1.
                 if op.process in since and first is not None and since[op.process].get(key, -1) < first:
                     found.setdefault(key, []).append((since[op.process].get(key, -1), first))
                     since[op.process][key] = len(logs.rank[key])  # from here on its position is known
@@ -148,6 +157,7 @@ def _possibly_skipped_ranks(logs: Logs) -> dict[Hashable, list[tuple[int, int]]]
 
 
 def _check_within_op(logs: Logs, op: LogOp) -> Iterator[Finding]:
+    """Yield the skips and steps back between successive polled values, and successive sent values, of one op."""
     for entries, skip, back in ((op.polls, INT_POLL_SKIP, INT_POLL_BACK), (op.sends, INT_SEND_SKIP, INT_SEND_BACK)):
         if entries is op.sends and not logs.committed[op.number]:
             continue
@@ -189,6 +199,7 @@ class Consumer:
 
 
 def _check_between_ops(logs: Logs) -> Iterator[Finding]:
+    """Yield the skips and steps back between successive ok ops of each process."""
     consumers: dict[int, Consumer] = {}
     for op in logs.ops:  # the ops of a process are in sequence
         consumer = consumers.setdefault(op.process, Consumer())
@@ -202,6 +213,7 @@ def _check_between_ops(logs: Logs) -> Iterator[Finding]:
 
 
 def _check_and_advance(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Finding]:
+    """Compare an ok op's first entry of each key with the consumer's previous one, then move the consumer to the op's last entry."""
     for key, key_entries in _group_by_key(op.polls).items():
         if key in consumer.polled and key not in op.rebalanced:
             last, before = consumer.polled[key]
@@ -213,6 +225,7 @@ def _check_and_advance(logs: Logs, op: LogOp, consumer: Consumer) -> Iterator[Fi
     for key, key_entries in _group_by_key(op.sends).items():
         if key in consumer.sent:
             last, before = consumer.sent[key]
+            # Other producers' values may lie between two sends, so only a step back is an anomaly.
             if rank_distance(logs.index(before), logs.index(key_entries[0])) < 1:
                 yield Finding(SEND_BACK, key, (last, op), (before.value, key_entries[0].value))
         consumer.sent[key] = (op, key_entries[-1])

@@ -71,6 +71,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _verify_finding(type_: str, key: Hashable, values: list[Hashable], offsets: list[int], quoted: list[LogOp], log: _Log) -> bool:
+    """Return whether the `quoted` ops show an anomaly of this type, other than a cycle, with these values and offsets."""
     first, last = quoted[0], quoted[-1]
     value, other = values[0], values[-1]
     ops = log.having(key, value)
@@ -131,6 +132,7 @@ def _are_successive(key: Hashable, polls: bool, first: LogOp, last: LogOp, log: 
 
 
 def _rank(entry: Polled | Sent, key: Hashable, occupied: list[int], log: _Log) -> int | None:
+    """Return the index of the entry's offset among the `occupied` offsets, or None if its offset is unknown or ambiguous."""
     ops = log.having(key, entry.value)
     times = sum((e.key, e.value) == (key, entry.value) for op in ops if op.outcome != "fail" for e in op.sends)
     places = [entry.offset] if entry.offset is not None else _offsets_of(key, entry.value, log) if times < 2 else []
@@ -149,6 +151,7 @@ def _entries(op: LogOp, log: _Log | None = None) -> list[Polled | Sent]:
 
 
 def _is_committed(op: LogOp, log: _Log) -> bool:
+    """Return whether the op is ok, or its outcome is unknown and an ok poll saw a value that only it sent, exactly once."""
     if op.ok or op.outcome == "fail":
         return op.ok
     return any(
@@ -168,6 +171,10 @@ def _did_poll(op: LogOp, key: Hashable, value: Hashable) -> bool:
 
 
 def _verify_edge(edge: dict[str, object], first: LogOp, second: LogOp, log: _Log) -> bool:
+    """Return whether the history shows this edge from `first` to `second`.
+
+    `edge` has a "kind". A wr or ww edge also has "key" and "value", and a ww edge has "before", the previous value in the log.
+    """
     if edge["kind"] == "process":
         return first.process == second.process and first.ok and first.ret < second.call
     if edge["kind"] == "realtime":

@@ -29,7 +29,11 @@ class Read(NamedTuple):
 
 
 class Writes(NamedTuple):
-    """Key -> (value, transaction) of the writes that may have happened (`by_key`), and of those that failed."""
+    """The writes of a history, as key -> [(value, transaction), ...].
+
+    by_key  the writes that may have happened
+    failed  the writes that certainly did not
+    """
 
     by_key: dict[Hashable, list[tuple[Hashable, Txn]]]
     failed: dict[Hashable, list[tuple[Hashable, Txn]]]
@@ -107,6 +111,8 @@ def _invalid_txn_error(txn: Txn, what: str) -> HistoryError:
 def find_forks(reads: Iterable[Read]) -> list[tuple[Read, Read]]:
     """Return the neighbours in the sorted reads that each see a write that the other misses."""
     ordered = sorted(reads, key=lambda read: (len(read.seen), read.txn.call))  # ties by call, so that the witness is deterministic
+    # The second read sees at least as many writes as the first. So if it misses one that the first sees, it also sees one
+    # that the first misses.
     return [(less, more) for less, more in pairwise(ordered) if not less.seen <= more.seen]
 
 
@@ -175,6 +181,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         for mop in txn.mops
         if mop.kind == WRITE and typed_key_name(to_json_value(mop.key)) == key and mop.value == reads[0][key]
     }
+    # An aborted read needs writes of the value that all failed; a garbage read needs there to be no write of it.
     return reads[0][key] is not None and written == ({True} if anomaly.type == ABORTED else set())
 
 

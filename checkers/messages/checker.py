@@ -85,7 +85,10 @@ def _availability_calls(calls: list[Call], context: CheckContext) -> list[Call]:
 
 
 def _protocol_anomalies(events: Sequence[dict[str, Any]], traffic: dict[str, Any] | None) -> list[Anomaly]:
-    """Return one anomaly for each node and kind of protocol error."""
+    """Return one anomaly for each node and kind of protocol error.
+
+    `traffic` is the run's `messages` event, whose "problems" lists (node, kind of error, count).
+    """
     times = {(node, kind): count for node, kind, count in (traffic or {}).get("problems", ())}
     found = []
     for event in events:
@@ -115,6 +118,8 @@ def propagation_delays(done: Sequence[tuple[Op, Op]]) -> list[float]:
     known: dict[Hashable, int] = {}
     last: dict[str | None, frozenset[Hashable]] = {}
     at = 0
+    # Sweep over the reads in order of invocation. A read that misses an element acknowledged before it began overwrites
+    # that element's delay, so the last such read decides.
     for began, after in reads:
         while at < len(adds) and adds[at][0] < began:
             known[adds[at][1]] = adds[at][0]

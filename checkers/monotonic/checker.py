@@ -94,6 +94,8 @@ def find_decreases(seen: Sequence[Observation]) -> list[tuple[str, Observation, 
     events = sorted([(one.act.ret, True, one) for one in seen] + [(one.act.call, False, one) for one in seen], key=lambda event: event[0])
     highest: dict[Any, Observation] = {}  # the greatest value so far, by (process, f); overall at (None, None)
     found = []
+    # Sweep over invocations and completions. A value is recorded when its op completes, and an op is checked when it
+    # begins, so it is compared only with ops that certainly preceded it.
     for _, ended, one in events:
         names = [(one.act.process, one.act.f), (None, None)]
         if ended:
@@ -129,6 +131,7 @@ def find_timestamp_inversions(seen: Sequence[Observation]) -> list[tuple[Observa
         if highest is not None and is_too_low(highest, one):
             found.append((highest, one))
         waiting.append(one)
+        # Ops with one timestamp are not compared with each other, so they enter `highest` only after the last of them.
         if following is None or following[0] != stamp:
             highest = max([*([highest] if highest is not None else []), *waiting], key=lambda other: other.value)
             waiting = []

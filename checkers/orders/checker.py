@@ -1,4 +1,8 @@
-"""The shop's rules for offers, orders, changes and reads. The package docstring describes them."""
+"""The shop's rules for offers, orders, changes and reads.
+
+An *offer* puts a number of *units* on sale for `lasts` seconds. An *order* buys one unit of an offer. A *change* edits an order's *text*,
+which is a number that rises with each change, so a lower text is an older one. The package docstring has the rules and the op formats.
+"""
 
 from __future__ import annotations
 
@@ -116,6 +120,7 @@ def _find_final_reads(reads: Sequence[Act], context: CheckContext) -> frozenset[
 
 def find_oversold(shop: Shop) -> Iterator[Anomaly]:
     """Yield an anomaly for each unit that two orders have, or that the offer never had."""
+    # Invert `shop.units` into (offer, unit) -> order -> the op that shows that the order has the unit.
     holders: dict[tuple[str, int], dict[str, Act]] = {}
     for (offer, order), units in shop.units.items():
         for unit, act in units.items():
@@ -153,7 +158,11 @@ def find_late_orders(shop: Shop, grace: float) -> Iterator[Anomaly]:
         (offer, order), opened = which, shop.offers.get(which[0])
         if opened is None or not opened.ok or which not in shop.units:
             continue
+        # A retry may only repeat the answer to an attempt that was in time, so check the first attempt that was not
+        # refused.
         act = next((act for act in asked if act.outcome != FAIL), asked[0])
+        # The offer opened no later than its acknowledgement, so it has certainly closed `lasts` after that, allowing for
+        # drift.
         deadline = opened.ended + round((opened.asked["lasts"] * (1 + CLOCK_DRIFT) + grace) * 1e9)
         if act.began > deadline:
             after = (act.began - deadline) / 1e9 + grace
@@ -168,6 +177,7 @@ def find_late_orders(shop: Shop, grace: float) -> Iterator[Anomaly]:
 
 def find_missing(shop: Shop) -> Iterator[Anomaly]:
     """Yield one anomaly per acknowledged offer, order or text that a later read misses: lost if a final read misses it, else stale."""
+    # Take each order's earliest acknowledgement: every read that begins after it must show the order.
     by_offer: dict[str, list[tuple[str, Act]]] = {}
     for (offer, order), asked in shop.orders.items():
         if acknowledged := [act for act in asked if act.ok]:
@@ -184,6 +194,8 @@ def find_missing(shop: Shop) -> Iterator[Anomaly]:
             for what, anomaly in wrong:
                 if anomaly is None:
                     continue
+                # Report each missing thing once, by the first read that missed it. A loss replaces a stale read, as it is
+                # worse.
                 known = reported.get((anomaly.kind, what))
                 if known is None or (known.type == STALE and anomaly.type != STALE):
                     reported[anomaly.kind, what] = anomaly
@@ -200,7 +212,10 @@ def _check_missing_offer(shop: Shop, read: Act, offer: str) -> Anomaly | None:
 
 
 def _check_missing_order(shop: Shop, read: Act, which: Order, act: Act, found: Mapping[str, Any]) -> Anomaly | None:
-    """Return an anomaly if this read misses the order that `act` acknowledged, or its latest text."""
+    """Return an anomaly if this read misses the order that `act` acknowledged, or its latest text.
+
+    `shown_orders` is what the read returned for the offer: order -> {"unit", "text"}.
+    """
     (offer, order), final = which, read.call in shop.final
     if act.ret > read.call:
         return None
@@ -220,9 +235,11 @@ def _check_missing_order(shop: Shop, read: Act, which: Order, act: Act, found: M
 
 
 def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
-    """Compare what was acknowledged before the final reads with each node's last read. Offers that some node did not answer for are
-    skipped.
+    """Compare what was acknowledged before the final reads with each node's last read.
+
+    An offer is skipped unless every node that made a final read has read it.
     """
+    # Index the final reads by offer and node.
     final: dict[str, dict[str, Act]] = {}
     for read in shop.reads:
         for offer in read.asked["offers"] if read.call in shop.final and read.node else ():
@@ -230,6 +247,8 @@ def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     answered = {node for by_node in final.values() for node in by_node}
     began = min((read.call for by_node in final.values() for read in by_node.values()), default=0)
     offers, orders, texts = AtEnd("offers"), AtEnd("orders"), AtEnd("texts")
+    # Count only the orders that were acknowledged before the first final read began, since all final reads must show
+    # those.
     asked: dict[str, list[str]] = {}
     for (offer, order), tries in shop.orders.items():
         if any(act.ok and act.ret < began for act in tries):
@@ -237,6 +256,7 @@ def summarize_final_reads(shop: Shop, nodes: Sequence[str]) -> list[AtEnd]:
     for offer, by_node in final.items():
         if by_node.keys() != answered:
             continue
+        # `AtEnd.add` takes the expected items and, for each node, the items that it has.
         shown = {node: read.given["orders"].get(offer) for node, read in by_node.items()}
         opened = shop.offers.get(offer)
         if opened is not None and opened.ok:

@@ -66,6 +66,7 @@ def _choose_pair(ok: Sequence[Act], *, timed: bool) -> tuple[Act, Act, str]:
     for act in by_call:  # a process has one op at a time
         if (first := of_process.setdefault(act.process, act)) is not act:
             return first, act, "process"
+    # If any two inserts are ordered in real time, then so are the one that completed first and the one that began last.
     first, last = min(by_call, key=lambda act: act.ret), by_call[-1]
     if timed and first.ret < last.call:
         return first, last, "realtime"

@@ -50,7 +50,10 @@ def _get_sent_value(value: Any) -> Any:
 
 
 class _LogParts(Parts):
+    """Parts of a log's history. Part i holds the calls that sent or polled `values[i]`; the last part holds the calls without a value."""
+
     def __init__(self, history: History, members: list[list[int]], values: list[Value]) -> None:
+        # Every value's part needs the last part, which therefore stays as long as any value does.
         super().__init__(history, members, {part: [len(values)] for part in range(len(values))})
         self.values = values
 

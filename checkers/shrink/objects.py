@@ -25,8 +25,8 @@ QUERY_FUNCTIONS = frozenset(
     {"read", "get", "dequeue", "deq", "pop", "poll", "peek", "drain", "pop_front", "pop_back", "peek_front", "peek_back"}
 )  # these request a value
 LIST_FUNCTIONS = frozenset({"read", "drain", "elements", "dump"})  # these complete with a list of elements
-Atom = tuple[Hashable, Hashable]
-UNKNOWN: Atom = ("nobody knows", ())
+Atom = tuple[Hashable, Hashable]  # (key, value)
+UNKNOWN: Atom = ("nobody knows", ())  # stands for the value of an op that may have taken any element
 ELEMENT_FUNCTIONS = frozenset(
     {"enqueue", "dequeue", "enq", "deq", "push", "pop", "insert", "poll", "peek", "push_front", "push_back", "pop_front", "pop_back"}
     | {"peek_front", "peek_back", "contains"}
@@ -60,13 +60,16 @@ def split_registers(history: History, fine: bool) -> Parts:
         written.append([(key, to_hashable(new))] if changes else [])
         if changes and isinstance(new, str):
             by_key.setdefault(key, []).append((number, new))
+    # An op needs every write of the value that it observed. The loop below adds the two cases that need more.
     needs = find_dependencies([_list_observed(call, tuples) for call in calls], written)
     for number, call in enumerate(calls):
         if call.invoke.f == "get" and call.completion is not None and call.outcome == OK:
+            # A string may have been built by appends, so the get needs every write whose text it contains.
             key, text = _get_answer(call, call.completion, tuples)
             if isinstance(text, str):
                 needs[number] = [other for other, part in by_key.get(key, ()) if other != number and (part in text)]
         if call.invoke.f == "cas" and call.outcome == "fail":
+            # A failed cas may have seen any other value, so it needs every write of its key.
             key = _split(call.invoke, tuples)[0]
             needs[number] = [other for other, atoms in enumerate(written) if other != number and any(atom[0] == key for atom in atoms)]
     return Parts(history, [[number] for number in range(len(calls))], needs)
@@ -131,6 +134,7 @@ def split_by_element(history: History, fine: bool) -> Parts:
             alone.append([number])
         else:
             parts.setdefault(element, []).append(number)
+    # Ops that may have taken any element can explain why one is missing. They form the last part, which all others need.
     unknown = parts.pop(UNKNOWN, [])
     members = [*parts.values(), *alone, *([unknown] if unknown else [])]
     last = len(members) - 1

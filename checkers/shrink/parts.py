@@ -1,6 +1,13 @@
 """A history split into *parts*: calls that can only be dropped together, and the dependencies between them.
 
-All families of histories share this. The nemesis's operations show nothing about data, so they are always dropped.
+A *call* is an invocation with its completion. A part *needs* another if dropping only the other could create an anomaly, as a read needs
+the write that it saw. The other modules of this package each define the parts for one family of histories, in functions `split_*(history,
+fine)`. `fine` asks for smaller parts, such as single micro-ops, if the family has any.
+
+Example: in `write 1, read 1, write 2, read 1`, both reads need the first write. The first read can be dropped by itself, and the stale read
+remains. Dropping `write 1` takes both reads with it.
+
+The nemesis's operations show nothing about data, so they are always dropped.
 """
 
 from __future__ import annotations
@@ -78,7 +85,10 @@ def _find_reachable(parts: Iterable[int], edges: Mapping[int, Collection[int]]) 
 
 
 def find_dependencies(observed: Sequence[Iterable[Hashable]], written: Sequence[Iterable[Hashable]]) -> dict[int, list[int]]:
-    """Map each part to all writers of the values that it observes, since it is unknown which of several writers was read."""
+    """Map each part to all writers of the values that it observes, since it is unknown which of several writers was read.
+
+    `observed` and `written` list, for each part, the values that it read and that it wrote.
+    """
     writers: dict[Hashable, list[int]] = {}
     for part, atoms in enumerate(written):
         for atom in atoms:

@@ -58,6 +58,7 @@ def split_locks(history: History, fine: bool) -> Parts:
         else:
             others.append(number)
     others = sorted([*others, *held.values()])
+    # Every pair needs the last part, so the unpaired operations stay as long as any pair does.
     return Parts(history, [*pairs, others], {part: [len(pairs)] for part in range(len(pairs))})
 
 

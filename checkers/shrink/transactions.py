@@ -20,7 +20,7 @@ from splitbrain.checkers.transactions.txns import APPEND, READ, select_mops_op, 
 from splitbrain.harness.core.op import Op
 from splitbrain.harness.history.history import Call, History
 
-Atom = tuple[Hashable, Hashable]
+Atom = tuple[Hashable, Hashable]  # (key, value)
 
 
 def split_register_txns(history: History, fine: bool) -> Parts:
@@ -49,6 +49,8 @@ def _locate_micro_ops(calls: list[Call], fine: bool) -> list[list[tuple[int, int
     places = []
     for number, call in enumerate(calls):
         own = [(number, at) for at in range(len(_get_micro_ops(call)))]
+        # Micro-ops can be dropped singly only if each position means the same micro-op in the invocation and the
+        # completion.
         same_length = call.completion is None or not isinstance(call.completion.value, list) or len(call.completion.value) == len(own)
         places += [[place] for place in own] if fine and same_length else [own]
     return [place for place in places if place]
@@ -69,7 +71,11 @@ def _atom(mop: Any) -> Atom:
 
 
 class _MicroOpParts(Parts):
-    """Parts made of micro-ops. For lists, `elements` are the appended elements, which leave all reads when their append is dropped."""
+    """Parts made of micro-ops.
+
+    places    part -> its micro-ops, each as (number of the call, position in it)
+    elements  for lists, all appended (key, element) pairs; an element is removed from all reads when its append is dropped
+    """
 
     def __init__(
         self, history: History, places: list[list[tuple[int, int]]], needs: dict[int, list[int]], elements: frozenset[Atom]
@@ -97,6 +103,7 @@ class _MicroOpParts(Parts):
         return msgspec.structs.replace(op, value=[self._mop(mop) for at, mop in enumerate(op.value) if at in kept_positions])
 
     def _mop(self, mop: Any) -> Any:
+        """Return the micro-op, without the dropped elements if it is a read of a list."""
         if not self._gone or mop[0] != READ or not isinstance(mop[2], list):
             return mop
         key = to_hashable(mop[1])

@@ -1,4 +1,11 @@
-"""Measures how many versions and seconds each read was behind, at least and at most. The package's docstring has the definitions."""
+"""Measures how many versions and seconds each read was behind, at least and at most. The package's docstring has the definitions.
+
+Example: write a is acknowledged, write b overlaps it, and write c begins after both. All three are acknowledged before a read begins that
+returns a. Then c is certainly newer than a and b may be, so the read is at least 1 and at most 2 versions behind.
+
+A *position* is an op's index in the history. A write's `call` and `ret` are the positions of its invocation and its acknowledgement; `ret`
+is INFINITY if the write crashed, that is, if its outcome is unknown. The value that a read returned is its field `a`.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +39,12 @@ MILLISECOND_BUCKETS = (0, 1, 3, 10, 30, 100, 300, 1000, 3000, 10_000)
 
 
 class WriteIndex:
-    """The writes of one key that may have taken place, sorted so that each method costs a few binary searches."""
+    """The writes of one key that may have taken place, sorted so that each method costs a few binary searches.
+
+    calls    the invocation positions of all writes, ascending
+    crashed  those of the writes with unknown outcome
+    returns  the acknowledgement positions, ascending
+    """
 
     def __init__(self, writes: Sequence[Operation]) -> None:
         """Index the writes, which must be in order of invocation."""
@@ -46,6 +58,9 @@ class WriteIndex:
         running: list[int] = []
         following = 0
         done = [op.ret for op in writes]
+        # Sweep over the acknowledgements. Add the writes that were invoked before each one, then remove those acknowledged
+        # by then: the rest are pending. Crashed writes would stay pending forever, so they are counted separately, in
+        # `crashed`.
         for ret in self.returns:
             while following < len(writes) and self.calls[following] < ret:
                 if done[following] < INFINITY:
@@ -60,12 +75,15 @@ class WriteIndex:
             return 0
         # Take all writes acknowledged before the position, less those among them that were invoked before `seen` returned.
         open_ = self.open_at[seen.ret]
+        # Of the writes invoked before `seen` returned, these were not acknowledged before the position: pending ones that
+        # were acknowledged later, and crashed ones.
         unfinished = len(open_) - bisect_left(open_, before) + bisect_left(self.crashed, seen.ret)
         earlier = bisect_left(self.calls, seen.ret) - unfinished
         return bisect_left(self.returns, before) - earlier
 
     def possibly_newer(self, seen: Operation, before: int) -> int:
         """Count the other writes that were acknowledged before a position, but not before `seen` was invoked."""
+        # Only the writes acknowledged before `seen` was invoked are certainly older. `seen` itself is not counted either.
         older = bisect_left(self.returns, min(seen.call, before))
         return bisect_left(self.returns, before) - older - (seen.ret < before)
 
@@ -77,11 +95,14 @@ def measure_read(key: Hashable, read: Operation, seen: Operation | None, writes:
         return max(0, times[read.call] - times[acknowledged]) if acknowledged < read.call else 0
 
     if seen is None:
+        # Every write is newer than the initial value, so the least and the greatest staleness are equal.
         count = bisect_left(writes.returns, read.call)
         oldest = age(writes.returns[0]) if count else 0
         return ReadStaleness(key, read, None, (count, count), (oldest, oldest))
     least, most = writes.certainly_newer(seen, read.call), writes.possibly_newer(seen, read.call)
+    # Least age: that of the first acknowledgement among the writes invoked after `seen` was acknowledged.
     least_ns = age(writes.earliest[bisect_right(writes.calls, seen.ret)]) if least else 0
+    # Greatest age: that of the first acknowledgement after `seen` was invoked, skipping its own.
     at = bisect_right(writes.returns, seen.call)
     at += at < len(writes.returns) and writes.returns[at] == seen.ret
     most_ns = age(writes.returns[at]) if most else 0
@@ -89,6 +110,13 @@ def measure_read(key: Hashable, read: Operation, seen: Operation | None, writes:
 
 
 class _Measurements(NamedTuple):
+    """The reads of a history, by whether they could be measured.
+
+    behind   the staleness of each measured read, including those that were up to date
+    unsure   the reads of a value that has several possible sources
+    garbage  (key, read) for the reads of a value that no write had begun to write
+    """
+
     behind: list[ReadStaleness]
     unsure: list[Operation]
     garbage: list[tuple[Hashable, Operation]]
@@ -198,6 +226,8 @@ class Staleness:
             return Verdict("unknown", reason=reason, facts=facts)
         if self.max_seconds is not None and not timed:
             return Verdict("unknown", reason="the ops have no times, so it is unknown how many seconds a read was behind", facts=facts)
+        # A bound is violated only if a read exceeds it in every order of the overlapping writes, so use the least
+        # staleness.
         broken = [one for one in found.behind if self._exceeds_bound(one, 0)]
         if broken:
             shown = [self._build_anomaly(one) for one in sorted(broken, key=rank_by_staleness)[:MAX_REPORTED]]
@@ -216,7 +246,7 @@ class Staleness:
         return Verdict(True, facts=facts)
 
     def _exceeds_bound(self, one: ReadStaleness, which: int) -> bool:
-        """Return whether a read's least (`which` = 0) or greatest (1) staleness exceeds a bound."""
+        """Return whether a read's least (`estimate` = 0) or greatest (1) staleness exceeds a bound."""
         if self.max_versions is not None and one.versions[which] > self.max_versions:
             return True
         return self.max_seconds is not None and one.nanoseconds[which] > self.max_seconds * 1e9

@@ -46,6 +46,7 @@ def _format_group(facts: Facts) -> str:
 
 def _format_bounds(quantiles: Mapping[str, Any], text: Callable[[Any], str]) -> list[str]:
     """Return a phrase that gives, for each bound, the largest share of reads within it."""
+    # The quantiles are ascending, so if several have the same bound, the largest share overwrites the others.
     named = {text(quantiles[quantile]): name for quantile, name in QUANTILE_NAMES if quantiles[quantile]}
     return [", ".join(f"{name} within {bound}" for bound, name in named.items())] if named else []
 
@@ -60,6 +61,7 @@ def _format_histogram(rows: Sequence[Sequence[Any]], whole: bool) -> list[str]:
     lines, below = [], None
     for bound, count in rows:
         label = f"> {below:g}" if bound is None else f"{bound:g}" if below is None or (whole and bound == below + 1) else f"≤ {bound:g}"
+        # The bar's length is rounded up, so that every non-empty bucket is visible.
         lines.append(f"  {label:>8}  {'█' * -(-BAR_WIDTH * count // most):<{BAR_WIDTH}}  {count}")
         below = bound
     return lines

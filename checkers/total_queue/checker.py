@@ -100,6 +100,7 @@ class Queue:
         put = [act.call for act in self.attempts[element] if act.ret < moment]
         given = 0
         for call in reversed(put):  # attempts are in order of invocation
+            # Match this enqueue if more ops completed after it began than the later enqueues have used up.
             given += len(ends) - bisect_right(ends, call) > given
         return len(put) - given
 
@@ -112,7 +113,10 @@ class Queue:
         tries, matched = [act.call for act in self.attempts.get(element, ())], 0
         for number, taker in enumerate(self.taken.get(element, ())):
             begun = bisect_left(tries, taker.ret)
+            # An enqueue is used up by one delivery or, if deliveries are acknowledged, by an ack that completed before this
+            # op began.
             consumed = matched if self.delivery_acks is None else min(matched, bisect_left(self.delivery_acks.get(element, []), taker.call))
+            # The op is a duplicate if all enqueues that had begun are used up. If none had begun, it is a phantom instead.
             if 0 < begun <= consumed:
                 yield number, begun
             else:
@@ -195,6 +199,8 @@ def _check_missing(key: Hashable, queue: Queue, findings: Findings) -> str | Non
                 for _ in range(copies):
                     findings.add(LOST, LINEARIZABLE, partial(_explain_lost, key, {element: copies}, queue), always=True)
         else:
+            # Each crashed dequeue may have taken one element, but it is unknown which, so each finding lists all that are
+            # missing.
             for _ in range(number - crashed_dequeues):
                 findings.add(LOST, LINEARIZABLE, partial(_explain_lost, key, missing, queue), always=True)
         return None

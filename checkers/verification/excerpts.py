@@ -1,7 +1,8 @@
-"""Build a small history from some calls of a large one, without decoding the others.
+"""Build an *excerpt*, a small history made of some calls of a large one, without decoding the other calls.
 
-A history that was read as arrays has no Python objects, and creating them all takes ten times as long as checking it. An op's index must
-equal its position. Ops keep their indices in an excerpt, so witnesses can refer to them unchanged.
+A call is an invocation with its completion. A history that was read as arrays has no Python objects, and creating them all takes ten times
+as long as checking it. In the large history, an op's index must equal its position. Ops keep their indices in an excerpt, so witnesses can
+refer to them unchanged.
 """
 
 from __future__ import annotations
@@ -64,6 +65,7 @@ class Excerpts:
         unknown = self._unknown
         chosen.append(unknown[on_key[unknown] & (unknown < quoted.max())])
         rows = np.concatenate(chosen)
+        # Add the other half of each call. A pending invocation has a negative partner, which is filtered out below.
         rows = np.concatenate((rows, partner[rows]))
         return History(columns.ops(np.array(sorted(set(rows[rows >= 0].tolist())), np.int64)), self.history.header)
 
@@ -93,7 +95,9 @@ class Excerpts:
             ops, end = history.ops, len(history) if step > 0 else -1
             return next((at for at in range(op.index + step, end, step) if ops[at].process == op.process), None)
         others = arrays.process[op.index + 1 :] if step > 0 else arrays.process[: op.index][::-1]
+        # The other half is usually close, so try short windows before comparing the whole array.
         for part in (others[:SEARCH_WINDOW], others[: SEARCH_WINDOW**2], others):
             if len(found := (part == op.process).nonzero()[0]):
+                # `others` starts one step away from the op.
                 return op.index + step * (int(found[0]) + 1)
         return None

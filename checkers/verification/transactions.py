@@ -25,7 +25,12 @@ Pair = tuple[Hashable, Hashable]  # (key, value); in columns, their numeric code
 
 
 class ValueIndex(NamedTuple):
-    """Positions of invocations: all writers of a pair, one ok reader of it, and the ok transaction that read a key's longest list."""
+    """The transactions that used certain (key, value) pairs, each given by the position of its invocation.
+
+    writers  pair -> all transactions that wrote it
+    reader   pair -> one ok transaction that read it
+    longest  key -> the ok transaction that read its longest list
+    """
 
     writers: dict[Pair, list[int]]
     reader: dict[Pair, int]
@@ -60,6 +65,11 @@ class TxnExcerpts:
 
     @staticmethod
     def _needs_order(anomaly: Anomaly, not_ok: bool) -> bool:
+        """Return whether the excerpt needs each key's longest read, which shows the order of its appends.
+
+        It does for a transaction that is not ok, and for a witness that argues from an order: one with "edges" (a cycle) or "lines" (the
+        steps of a refutation).
+        """
         return not_ok or bool(anomaly.witness.get("edges") or anomaly.witness.get("lines"))
 
     @cached_property
@@ -92,6 +102,7 @@ class _ObjectLookup:
                 yield from ((to_hashable(key), to_hashable(element)) for element in value)
 
     def find(self, pairs: set[Pair]) -> ValueIndex:
+        """Return the index of these pairs and their keys, in one pass over the history."""
         found, keys, lengths = ValueIndex({}, {}, {}), {key for key, _ in pairs}, dict[Hashable, int]()
         for at, call in self._calls.items():
             for f, name, value in select_mops_op(call)[0].value:
@@ -117,7 +128,11 @@ class _ObjectLookup:
 
 
 class _ColumnLookup:
-    """Looks up transactions in transaction or session columns, where keys and values are numeric codes."""
+    """Looks up transactions in transaction or session columns, where keys and values are numeric codes.
+
+    The methods are those of `_ObjectLookup`. `key`, `value` and `write` have one entry per micro-op. The other arrays have one per
+    transaction: `call` (the position of its invocation), `first` (its first micro-op), `size` (its number of micro-ops) and `ok`.
+    """
 
     def __init__(self, history: History) -> None:
         import numpy as np
@@ -167,6 +182,7 @@ class _ColumnLookup:
 
         mops = np.flatnonzero(_is_among(self.key, keys))
         by_first, firsts = self._by_first
+        # A micro-op can only belong to the last transaction that starts at or before it.
         txns = by_first[np.maximum(firsts.searchsorted(mops, side="right") - 1, 0)]
         inside = (self.first[txns] <= mops) & (mops < self.first[txns] + self.size[txns])
         return mops[inside], txns[inside]
@@ -186,6 +202,7 @@ def _is_among(numbers: Any, wanted: set[Hashable]) -> Any:
     ordered, table = np.sort(np.array(list(wanted), np.int64)), np.zeros(1 << 16, np.bool_)
     table[ordered.astype(np.uint16)] = True
     among = table[numbers.astype(np.uint16)]
+    # The table has false positives, so confirm its hits by binary search.
     maybe = numbers[among]
     among[among] = ordered[np.minimum(ordered.searchsorted(maybe), len(ordered) - 1)] == maybe
     return among

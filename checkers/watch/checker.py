@@ -82,6 +82,8 @@ def find_revision_errors(writes: Sequence[Write]) -> Iterator[tuple[str, Write, 
         if write.revision in holder:
             yield SHARED_REVISION, holder[write.revision], write
         holder.setdefault(write.revision, write)
+    # Sweep over the writes in order of invocation. `highest` is the write with the highest revision among those that
+    # completed before the current one began, so one comparison covers them all.
     by_end = sorted(numbered, key=lambda write: write.ret)
     highest: Write | None = None
     at = 0

@@ -1,7 +1,14 @@
 """Reconstruct the sequence of writes by revision, against which every stream is compared.
 
-An acknowledged revision is certain. So is the revision of a delivered event that a write with unknown revision explains, and then all
-changes of that write have this revision. A write without a delivered event may have any free revision, or none.
+A *revision* is the number that the database gives each write; all changes of one write share it. A *stream* is what one watch delivered,
+and each of its *events* reports one change (streams.py).
+
+An acknowledged write's revision is certain. A write whose revision is unknown *explains* an event if it makes the same change and began
+before the stream ended. The event then *places* that change at its revision. If no other write explains the event, the write's other
+changes are placed there too. A write without a delivered event may have any free revision, or none.
+
+Example: a txn that puts a=1 and b=2 times out, and a watch delivers a=1 at revision 7. If no other write puts a=1, then b=2 is at revision
+7 too, and every watch of b that passes revision 7 must deliver it.
 """
 
 from __future__ import annotations
@@ -43,6 +50,7 @@ class WriteSequence:
         self.at: dict[int, dict[Hashable, Change]] = {}
         self.phantom_events: list[tuple[Stream, Event]] = []
         self.wrong_events: list[tuple[Stream, Event]] = []
+        # Start with the acknowledged revisions. The events then add the others.
         for write in writes:
             if write.revision is not None:
                 for key, (kind, value) in write.changes.items():
@@ -63,7 +71,11 @@ class WriteSequence:
                 self.of_key.setdefault(key, []).append(revision)
 
     def _place_event(self, stream: Stream, event: Event, waiting: Sequence[Write], placed: set[tuple[int, Hashable]]) -> None:
-        """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it."""
+        """Compare an event with what is known of its revision, and add it there if a write with unknown revision explains it.
+
+        `unnumbered_writes` are the writes whose revision no acknowledgement shows. `placed` holds (write's invocation, key) for those of
+        their changes that already have a revision, and is updated.
+        """
         change = self.at.get(event.revision, {}).get(event.key)
         if change is not None:
             if change.by > stream.ret:  # the write began after the stream had ended
@@ -71,8 +83,11 @@ class WriteSequence:
             elif (change.kind, change.value) != (event.kind, event.value):
                 self.wrong_events.append((stream, event))
             elif not change.sure:
+                # The event shows that the txn's delete did find the key.
                 self.at[event.revision][event.key] = change._replace(sure=True)
             return
+        # Nothing is known of this key at this revision, so the event needs a write that explains it. Each change of a write
+        # happens once, so it can explain only one revision.
         candidates = [w for w in waiting if w.changes.get(event.key) == (event.kind, event.value) and w.call < stream.ret]
         write = next((write for write in candidates if (write.call, event.key) not in placed), None)
         if write is None:
@@ -81,6 +96,7 @@ class WriteSequence:
         changes = self.at.setdefault(event.revision, {})
         changes[event.key] = Change(event.kind, event.value, True, stream.call)
         placed.add((write.call, event.key))
+        # If several writes explain the event, it is unknown which other changes belong to this revision.
         if len(candidates) > 1:
             self.ambiguous_revisions.add(event.revision)
             return
@@ -103,6 +119,8 @@ class WriteSequence:
 
         There are none if no revision between the two is free.
         """
+        # Count the revisions strictly between the two that are occupied. An ambiguous revision counts as free, since it may
+        # hold further changes.
         taken = bisect_left(self.revisions, revision) - bisect_right(self.revisions, made)
         taken -= sum(made < unsure < revision for unsure in self.ambiguous_revisions)
         if revision - made - 1 <= taken:

@@ -1,7 +1,8 @@
 """The rules for one watch stream.
 
-One pass over a stream checks its delivered events; missing ones are then looked up in the sequence of writes. An event counts as missing
-only if the stream passed it, by delivering a later revision or a progress mark at or after it.
+A stream is a sequence of deliveries. Each is a batch of events or a *progress mark*, the server's promise that all events up to a revision
+have been delivered. One pass over a stream checks its delivered events; missing ones are then looked up in the sequence of writes. An event
+counts as missing only if the stream passed it, by delivering a later revision or a progress mark at or after it.
 
 Each missing event gets one type: `watch-bookmark` if a mark claims that it was delivered, else `watch-split` if others of its revision
 were, else `watch-resume` if nothing was delivered before it, else `watch-gap`.
@@ -42,6 +43,7 @@ def find_stream_violations(stream: Stream, model: WriteSequence) -> Iterator[Vio
 
 
 def _check_delivered(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
+    """Yield the violations among the delivered events, by comparing each with the filter and with what came before it."""
     seen: dict[tuple[int, Hashable], Event] = {}
     first_of: dict[int, Event] = {}
     highest: Event | None = None
@@ -56,6 +58,7 @@ def _check_delivered(stream: Stream, model: WriteSequence) -> Iterator[Violation
             yield Violation(RESUME, stream, item)
         if mark is not None and item.revision <= mark.revision:
             yield Violation(BOOKMARK, stream, item, reference=mark)
+        # A repeated event would also look unordered or split, so those rules apply only to its first delivery.
         if (item.revision, item.key) in seen:
             yield Violation(DUPLICATE, stream, item, reference=seen[item.revision, item.key])
         else:
@@ -76,6 +79,7 @@ def _check_previous(stream: Stream, event: Event, model: WriteSequence) -> Itera
     if event.prev is not None and event.prev != _as_prev(before) and not any(event.prev == _as_prev(value) for _, value in others):
         yield Violation(PREV, stream, event, reference=before)
     if event.create is not None and event.create != (event.kind == PUT and before == ABSENT):
+        # An unplaced delete can explain a put that created the key, and an unplaced put can explain one that did not.
         excused = event.kind == PUT and any((value == ABSENT) == event.create for _, value in others)
         if not excused:
             yield Violation(CREATE, stream, event, reference=before)
@@ -87,12 +91,15 @@ def _as_prev(value: Hashable) -> Hashable:
 
 
 def _find_missing(stream: Stream, model: WriteSequence) -> Iterator[Violation]:
+    """Yield a violation for each certain change that matches the filter and that the stream passed without delivering it."""
     events = stream.events
     marked = max((item.revision for item in stream.items if isinstance(item, ProgressMark)), default=stream.start)
     last_delivered = max((event.revision for event in events), default=stream.start)
     delivered = {(event.revision, event.key) for event in events}
     revisions = {event.revision for event in events}
     first = min(revisions, default=0)
+    # Walk over the known revisions from the watch's start to the furthest that it reached. Later events might still have
+    # come.
     at = bisect_right(model.revisions, stream.start)
     while at < len(model.revisions) and (revision := model.revisions[at]) <= max(marked, last_delivered):
         at += 1

@@ -48,14 +48,20 @@ class Event(NamedTuple):
 
 
 class ProgressMark(NamedTuple):
-    """A progress mark."""
+    """The server's promise that all events up to `revision` have been delivered. `at` is the number of its delivery."""
 
     revision: int
     at: int
 
 
 class Stream(NamedTuple):
-    """A watch that delivered something: its invocation and completion, start revision, filter and deliveries."""
+    """A watch that delivered something.
+
+    call, ret           the positions of its invocation and completion
+    start               the revision after which it asked for events
+    key, prefix, kinds  its filter; a key or prefix of None matches every key
+    items               its events and progress marks, in order of delivery
+    """
 
     call: int
     ret: int

@@ -57,7 +57,10 @@ def _is_missing(anomaly: Anomaly, stream: Stream, name: tuple[int, Hashable], wr
 
 
 def _is_sole_explanation(by: int, revision: int, key: Hashable, writes: list[Write], streams: list[Stream]) -> bool:
-    """Return whether the write invoked at `by`, whose revision is unknown, alone explains another key's event at this revision."""
+    """Return whether the write invoked at `write_call` must have changed `key` at this revision, although its revision is unknown.
+
+    It must if it is the only write that explains another key's event at this revision.
+    """
     unplaced = [write for write in writes if write.revision is None]
     matching = [write for write in unplaced if write.call == by and key in write.changes]
     if not matching:
@@ -72,6 +75,7 @@ def _is_sole_explanation(by: int, revision: int, key: Hashable, writes: list[Wri
 
 
 def _violates_rule(type_: str, stream: Stream, at: int, writes: list[Write], streams: list[Stream]) -> bool:
+    """Return whether the stream's event at `item_index` violates the rule that `type_` names."""
     event = stream.items[at]
     assert isinstance(event, Event), "found by its key"
     earlier = [item for item in stream.items[:at] if isinstance(item, Event)]
@@ -97,7 +101,11 @@ def _violates_rule(type_: str, stream: Stream, at: int, writes: list[Write], str
 
 
 def _previous_values(anomaly: Anomaly, name: tuple[int, Hashable], writes: list[Write], streams: list[Stream]) -> list[Hashable]:
-    """Return the values that the quoted op gave the key earlier; none if it gave none, or an acknowledged write changed it since."""
+    """Return the values that the key had before the event, according to the witness; none if the witness is wrong.
+
+    The witness names the key's previous revision ("made") and the op that shows it ("known_by", None if the key had never been written). It
+    is wrong if that op shows no such change, or if an acknowledged write changed the key since.
+    """
     previous_revision, by, (revision, key) = anomaly.witness["made"], anomaly.witness["known_by"], name
     if any(w.revision is not None and previous_revision < w.revision < revision and key in w.changes for w in writes):
         return []
@@ -133,6 +141,7 @@ def _is_phantom(event: Event, stream: Stream, writes: list[Write], streams: list
         e.revision for s in streams if s.ret <= stream.ret for e in s.events if e.key == event.key and (e.kind, e.value) == change
     } - acknowledged
     candidates = [w for w in writes if w.revision is None and w.changes.get(event.key) == change and w.call < stream.ret]
+    # A candidate is also used up at a revision where another key's event places it.
     all_revisions = {e.revision for s in streams for e in s.events}
     shown |= {
         r for r in all_revisions - acknowledged if any(_is_sole_explanation(w.call, r, event.key, writes, streams) for w in candidates)
