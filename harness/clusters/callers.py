@@ -29,7 +29,7 @@ class Callers:
         self.has_inet_diag = False  # once inet_diag has worked, its "no such socket" can be trusted
 
     def node(self, peer: SocketAddress, us: SocketAddress) -> str | None:
-        """Return the node whose process owns the socket at `peer` that is connected to `us`.
+        """Return the node whose process owns the socket at `peer`, the remote end of one of this process's connections.
 
         Return "" if the owner is not a node of this run, and None if the socket is already closed, so that its owner is unknown.
         """
@@ -50,11 +50,13 @@ class Callers:
 
 def inode_from_inet_diag(peer: SocketAddress, us: SocketAddress) -> int:
     """Return a socket's inode from inet_diag, or 0 if there is no such socket or inet_diag is unsupported."""
+    # struct inet_diag_sockid: the two ports, the two addresses (padded to 16 bytes), the interface, and the cookie.
     ends = struct.pack("!HH4s12x4s12x4x8s", peer[1], us[1], socket.inet_aton(peer[0]), socket.inet_aton(us[0]), NO_COOKIE)
     request = struct.pack("=BBxxI", socket.AF_INET, socket.IPPROTO_TCP, ANY_STATE) + ends
     with contextlib.suppress(OSError), socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, SOCK_DIAG) as netlink:
         netlink.send(struct.pack("=IHHII", HEADER_SIZE + len(request), BY_FAMILY, REQUEST, 0, 0) + request)
         answer = netlink.recv(4096)
+        # The header's message type is at offset 4. Any other type is an error, such as "no such socket".
         if struct.unpack_from("=H", answer, 4)[0] == BY_FAMILY:
             return int(struct.unpack_from("=I", answer, INODE_OFFSET)[0])
     return 0
@@ -64,6 +66,7 @@ def inode_from_proc(peer: SocketAddress, us: SocketAddress) -> int:
     """Return a socket's inode from /proc/self/net/tcp, or 0 if it is not listed."""
     with open("/proc/self/net/tcp") as file:
         _, found, rest = file.read().partition(f" {_hex(peer)} {_hex(us)} ")
+    # The inode is the seventh column after the two addresses.
     return int(rest.split(maxsplit=7)[6]) if found else 0
 
 

@@ -1,4 +1,4 @@
-"""A `Site` for running nodes that Splitbrain does not control. It knows only how clients reach them.
+"""A `Site` (a target's view of its cluster) for running nodes that Splitbrain does not control. It knows only how clients reach them.
 
 A read-only command such as `splitbrain diff` needs no fault backend, services or folders. The caller supplies the nodes' locations:
 addresses, containers, or the nodes of a run.

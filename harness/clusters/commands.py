@@ -21,6 +21,8 @@ from typing import Any
 
 from splitbrain.harness.core.protocols.cluster import Completed
 
+# The shell checks that it leads its process group, and moves its stdin to descriptor 3. A background job reads that
+# until EOF and then kills the whole group. If the command finishes first, only that job is killed.
 KILL_ON_EOF_SCRIPT = """read -r a b c d group rest </proc/$$/stat
 [ "$group" = $$ ] || { echo 'this shell leads no process group, so nobody could end the command' >&2; exit 125; }
 exec 3<&0 </dev/null
@@ -72,6 +74,7 @@ def run_local_command(
                     output[key.fileobj] = (output[key.fileobj] + data)[-MAX_OUTPUT_BYTES:]
                 else:
                     selector.unregister(key.fileobj)
+            # The command had exited before this read and the pipes are empty, so all its output has been collected.
             if exited and not ready:
                 break
             if not ready and not selector.get_map():

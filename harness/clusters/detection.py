@@ -1,7 +1,8 @@
 """Matches containers with the registered targets that detect them.
 
 `splitbrain look` and a run without a target must find the same systems, and a run with a target must tell its nodes from, say, a web
-server. The targets' `recognise` methods work on recorded facts; no container is contacted here.
+server. A target's `recognise` method takes the recorded facts about one container and returns an `Instance`, which describes the part of
+the system that runs there. No container is contacted here.
 """
 
 from __future__ import annotations
@@ -56,6 +57,7 @@ def detect_systems(seen: Mapping[str, Container], own: str = "") -> list[System]
         target = load_target_class(name)
         if can_detect(target) and (instances := detect_instances(target, seen)):
             found[name] = instances
+    # Fold each helper system into the system that needs it. Its containers become nodes that serve no clients.
     needs: dict[str, list[System]] = {name: [] for name in found}
     for name, parts in list(found.items()):
         helpers = {helper for instance in parts.values() for helper in instance.helpers}

@@ -17,7 +17,7 @@ class NodeVersions:
     """Maps each node to the target instance that it runs."""
 
     def __init__(self, target: Target) -> None:
-        self.first = target
+        self.first = target  # the run's own target, with which all nodes start
         self._now: dict[str, Target] = {}
 
     def of(self, node: str) -> Target:

@@ -1,8 +1,9 @@
-"""Installs a recipe into a cache before a run: downloads wheels and Debian packages, and unpacks their programs.
+"""Installs a recipe (the list of programs and files that a target needs) into a cache: downloads wheels and Debian packages and unpacks
+them.
 
-Every cluster needs the same versions of the same programs. They are fetched once, with the machine's own pip and apt settings (no index or
-mirror is named here), so runs download nothing. A cache entry appears by a rename, so an existing entry is complete. A recipe's apt entry
-is `package` or `package=version`, where the version may end in `*`, as in apt.
+Every cluster needs the same versions of the same programs. They are fetched once, before a run, with the machine's own pip and apt settings
+(no index or mirror is named here), so runs download nothing. A cache entry appears by a rename, so an existing entry is complete. A
+recipe's apt entry is `package` or `package=version`, where the version may end in `*`, as in apt.
 """
 
 from __future__ import annotations
@@ -126,6 +127,7 @@ def _find_installed(name: str, apt: Sequence[str]) -> Path | None:
     if path is None:
         return None
     packages = [_Package.parse(entry) for entry in apt]
+    # If no package is requested, any such program will do. Otherwise dpkg can tell which package it belongs to.
     if not packages or shutil.which("dpkg-query"):
         return Path(path) if not packages or any(_owns(package, path) for package in packages) else None
     wanted = [package.version.rstrip("*") for package in packages if package.version]  # not Debian: ask the program for its version

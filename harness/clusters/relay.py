@@ -33,7 +33,11 @@ Pair = tuple[str, str]
 
 
 class Relay:
-    """All relays of one run."""
+    """All relays of one run.
+
+    A pair is (source node, destination node). `dropped` counts the bytes and connections that were held back on each pair. Methods take
+    `counted=False` for a probe, a test message that must not show in the counts.
+    """
 
     def __init__(self, run: str) -> None:
         self.callers = Callers(run)
@@ -54,6 +58,7 @@ class Relay:
         for name, node in nodes.items():
             for port in node["ports"]:
                 self.servers.append(await asyncio.start_server(self._accept(name, node["listen"], port), node["relay"], port))
+            # A probe takes the same path as real traffic: through a relay port to a receiver on the node's address.
             echo = await asyncio.start_server(self._receive_probe, node["listen"], 0)
             at = echo.sockets[0].getsockname()[1]
             probe_server = await asyncio.start_server(self._accept_probe(name, node["listen"], at), node["relay"], 0)
@@ -72,6 +77,7 @@ class Relay:
 
     def _accept_probe(self, to: str, listen: str, port: int) -> Any:
         async def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+            # A probe comes from this process, so its first line names the node that it stands for.
             caller = (await reader.readline()).decode().strip()
             await self._forward(caller, to, reader, writer, (listen, port), counted=False)
 
@@ -134,6 +140,7 @@ class Relay:
                 data = await reader.read(CHUNK)
                 # Jitter must not reorder a stream, so due times never decrease.
                 last = max(last, self.streams.due_time(pair, len(data), counted))
+                # A full queue stops the reading (backpressure). Also watch the sender: if it fails, the queue never drains.
                 put = asyncio.ensure_future(queue.put((last, data)))
                 await asyncio.wait({put, sender}, return_when=asyncio.FIRST_COMPLETED)
                 put.cancel()
@@ -146,6 +153,7 @@ class Relay:
             sender.cancel()
 
     async def _send(self, queue: asyncio.Queue[tuple[float, bytes]], writer: asyncio.StreamWriter, pair: Pair, counted: bool) -> None:
+        """Write the queued chunks when they are due and the pair is not blocked. An empty chunk stands for EOF."""
         while True:
             due, data = await queue.get()
             await self.streams.wait_until(pair, due)
@@ -171,7 +179,7 @@ class Relay:
         return len(found)
 
     async def _wait_unblocked(self, pair: Pair, held: int) -> None:
-        """Wait until the pair is not blocked. If it is blocked now, add `held` to its count."""
+        """Wait until the pair is not blocked. If it is blocked now, add the given number to its count in `dropped`."""
         if pair in self.blocked:
             self.dropped[pair] += held
         while pair in self.blocked:
@@ -181,6 +189,7 @@ class Relay:
     def set_cut(self, pairs: list[list[str]]) -> None:
         """Replace the set of blocked (source, destination) pairs."""
         self.blocked = {(source, destination) for source, destination in pairs}
+        # Wake all waiters so that they check their pair again. Those that are still blocked wait on the new event.
         before, self.changed = self.changed, asyncio.Event()
         before.set()
 

@@ -41,6 +41,7 @@ class TrafficShaper:
             self.worsened[pair] += size
         due = now
         if bad.get("rate_kbit"):
+            # These bytes queue behind those already on the link, and then take their own transmission time.
             due = self._idle_at[pair] = max(self._idle_at.get(pair, 0.0), now) + size * 8 / (bad["rate_kbit"] * 1e3)
         jitter = bad.get("jitter_ms", 0.0)
         return due + max(0.0, bad.get("delay_ms", 0.0) + random.uniform(-jitter, jitter)) / 1e3

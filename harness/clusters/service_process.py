@@ -46,7 +46,7 @@ class ServiceProcess:
                 enter_netns(netns)
 
         self.netns, self.on_exit = netns, on_exit
-        self.expected = False
+        self.expected = False  # whether the harness caused the exit
         self.process = subprocess.Popen(
             list(argv),
             env={**os.environ, **env},
@@ -88,6 +88,7 @@ class ServiceProcess:
         self.expect_exit()
         limit_s = scale_limit(KILL_LIMIT_S)
         deadline = time.monotonic() + limit_s
+        # Search again after each round, since a process may have forked before the signal arrived.
         while pids := [*node_processes(self.pid, self.netns), *([self.pid] if self.exit_code is None else [])]:
             for pid in pids:
                 with contextlib.suppress(ProcessLookupError):
@@ -179,6 +180,7 @@ def _parent(pid: int) -> int | None:
             fields = file.read().rpartition(b")")[2].split()
     except OSError:
         return None
+    # The fields after the program's name are its state (Z: zombie, X: dead) and its parent.
     return None if fields[0] in b"ZX" else int(fields[1])
 
 

@@ -37,7 +37,7 @@ class Net(Protocol):
         ...
 
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
-        """Send a message."""
+        """Send a message. `line` is the whole encoded message (src, dest and body), and `body` is its encoded body."""
         ...
 
     def problem(self, node: str, kind: str, says: str) -> None:
@@ -81,7 +81,10 @@ class Caller:
         return Indefinite(f"{node} {text}")
 
     def field(self, node: str, body: Mapping[str, Any], answer: Mapping[str, Any], name: str, kind: Any) -> Any:
-        """Return a required field of a reply, converted to type `kind`. null counts as an empty list or object, as Go encodes them."""
+        """Return the required field `name` of the reply `answer` to the request `body`, converted to the type `kind`.
+
+        null counts as an empty list or object, because Go encodes them that way.
+        """
         container = getattr(kind, "__origin__", kind)
         try:
             return container() if answer[name] is None and container in (list, dict) else msgspec.convert(answer[name], kind)

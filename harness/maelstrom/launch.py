@@ -25,6 +25,7 @@ def main() -> None:
     with socket.socket(socket.AF_UNIX) as network:
         network.connect(f"/proc/self/fd/{folder_fd}/{SOCKET}")
         socket.send_fds(network, [f"{os.getpid()} {node}".encode()], [to_node, from_node])
+        # Wait until the network has taken the pipes, so that its init message is the first thing the program reads.
         network.recv(1)
     os.dup2(stdin, 0)
     os.dup2(stdout, 1)

@@ -52,6 +52,8 @@ class MessageLinks:
         quality, bad = self.quality, self.bad.get(pair)
         if not quality.latency_ms and not quality.loss and bad is None:
             return now, False
+        # The pair's hash fills the high bits and the message's number the low 32, so each message has its own random
+        # stream.
         rng = Dice(quality.seed, hash_pair(pair) + self._sent[pair])
         due = now + sample_latency(quality.distribution, quality.latency_ms, rng.random()) / 1e3
         lost = quality.loss > 0 and rng.random() < quality.loss
@@ -59,6 +61,7 @@ class MessageLinks:
             self.worsened[pair] += size if counted else 0
             due += max(0.0, bad.get("delay_ms", 0.0) + (2 * rng.random() - 1) * bad.get("jitter_ms", 0.0)) / 1e3
             if rate := bad.get("rate_kbit", 0.0):
+                # The message queues behind the link's backlog, and then takes its own transmission time.
                 self._busy_until[pair] = max(self._busy_until.get(pair, 0.0), now) + size * 8 / (rate * 1e3)
                 due += self._busy_until[pair] - now
             lost = lost or rng.random() < bad.get("loss", 0.0)

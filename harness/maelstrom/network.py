@@ -38,7 +38,11 @@ PROBE = b"probe"  # recognised by identity
 
 
 class _InTransit(NamedTuple):
-    """A message in transit, which is due at the event loop time `at`."""
+    """A message in transit, which is due at the event loop time `at`.
+
+    `n` is its sequence number, `sent` the nanoseconds from the network's start until it was sent, `line` the whole encoded message, and
+    `body` its encoded body. `lost` means that it was chosen for random loss.
+    """
 
     at: float
     n: int
@@ -71,7 +75,7 @@ class MessageNetwork:
         self._timer: asyncio.TimerHandle | None = None
         self._sequence = self._client_count = 0
         self._probes: dict[int, asyncio.Future[float]] = {}
-        self._this_second: Counter[str] = Counter()
+        self._this_second: Counter[str] = Counter()  # node -> messages that it sent in the current second
         self._listener: socket.socket | None = None
 
     async def open(self, spec: ClusterSpec) -> None:
@@ -189,10 +193,12 @@ class MessageNetwork:
         self._schedule(_InTransit(at, self._sequence, sent, src, dest, line, body, lost))
 
     def _schedule(self, due: _InTransit) -> None:
+        """Deliver the message now if it is due and nothing could be ahead of it; otherwise queue it."""
         if due.at <= self._loop.time() and not self._in_transit:
             self._arrive(due)
             return
         heapq.heappush(self._in_transit, due)
+        # There is one timer, set for the earliest message.
         if self._in_transit[0] is due:
             if self._timer is not None:
                 self._timer.cancel()
@@ -206,6 +212,7 @@ class MessageNetwork:
     def _arrive(self, due: _InTransit) -> None:
         src, dest = due.src, due.dest
         probing = due.body is PROBE
+        # Partitions are checked on arrival, so they also drop messages that were already in transit.
         is_link_open = is_client(src) or is_client(dest) or self.links.arrives((src, dest), counted=not probing)
         if probing:
             if is_link_open and (probe := self._probes.pop(due.n, None)) is not None and not probe.done():

@@ -38,6 +38,7 @@ class Pipes:
         """Write a line, which must end with a newline. Return False if it was dropped because the node's backlog is full."""
         if not self.open:
             return True
+        # Write directly unless earlier lines are waiting, which must go first.
         if not self._backlog:
             try:
                 done = os.write(self._stdin, line)
@@ -85,6 +86,7 @@ class Pipes:
                 self._on_lines([self._partial_line])
             self.close()
             return
+        # The last piece is an incomplete line, which is kept for the next read.
         *lines, self._partial_line = (
             (self._partial_line + data).split(b"\n") if self._partial_line or not data.endswith(b"\n") else (*data[:-1].split(b"\n"), b"")
         )

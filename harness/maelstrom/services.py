@@ -82,8 +82,8 @@ class Sequential:
         self.changed = 0.0  # when the newest state began
         self.asked_late: set[str] = set()  # nodes that have sent a request more than QUIET_PERIOD_S after that
         self.versions: dict[bytes, list[tuple[int, Any]]] = {}  # key -> (state, value) for the retained states and the one before them
-        self.last = 0
-        self.seen: dict[str, int] = {}
+        self.last = 0  # the number of the newest state
+        self.seen: dict[str, int] = {}  # node -> the state that it saw last
 
     def answer(self, src: str, body: Mapping[str, Any]) -> Body:
         """Answer from a state that this node may see. A request that would change that state is applied to the newest state instead."""
@@ -92,6 +92,7 @@ class Sequential:
         now = self._value(key, state)
         answer, value = apply_request(body, now)
         if value is not MISSING and (now is MISSING or _canonical_json(value) != _canonical_json(now)):
+            # The request would change the old state. Only the newest state may change, so evaluate it again there.
             state, now = self.last, self._value(key, self.last)
             answer, value = apply_request(body, now)
             if value is not MISSING and (now is MISSING or _canonical_json(value) != _canonical_json(now)):
@@ -100,6 +101,7 @@ class Sequential:
                 self.asked_late.clear()
                 versions = self.versions.setdefault(key, [])
                 versions.append((state, value))
+                # Drop a version once its successor already covers the oldest retained state.
                 while len(versions) > 1 and versions[1][0] <= self.last - RETAINED_STATES:
                     del versions[0]
         self.seen[src] = state
@@ -108,6 +110,7 @@ class Sequential:
     def _choose_state(self, src: str) -> int:
         """Choose a random retained state that is not older than the one the node saw last."""
         oldest, newest = max(self.seen.get(src, 0), self.last - RETAINED_STATES + 1), self.last
+        # A node's first request after a quiet period does not get the newest state, unless the node has already seen it.
         if self.clock() - self.changed > QUIET_PERIOD_S and src not in self.asked_late:
             self.asked_late.add(src)
             newest = max(oldest, newest - 1)
@@ -140,6 +143,7 @@ class LastWriteWins:
         return answer
 
     def _learn(self, source: int, to: int) -> None:
+        """Merge into one replica the keys that `source` has updated since that replica last learned from it."""
         if source != to:
             for key in self.logs[source][self.learned.get((source, to), 0) :]:
                 self._merge(to, key, self.replicas[source][key])
@@ -148,6 +152,7 @@ class LastWriteWins:
 
     def _merge(self, replica: int, key: bytes, entry: tuple[int, int, Any]) -> None:
         known = self.replicas[replica].get(key)
+        # The later Lamport time wins, and the replica's number breaks ties.
         if known is None or known[:2] < entry[:2]:
             self.replicas[replica][key] = entry
             self.logs[replica].append(key)

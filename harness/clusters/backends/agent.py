@@ -1,15 +1,19 @@
 """The fault backend for every cluster that can run a fault agent beside its nodes.
 
-The agent makes and verifies partitions, pauses and clock changes. The cluster kills and starts nodes, blocks links in relay mode, and
-locates the nodes (`AgentHost.place`), anew at each injection, because a container's pid and namespace change with each start.
+The agent is a separate process that makes and verifies partitions, pauses and clock changes. The cluster (`host`) kills and starts nodes.
+In relay mode, where nodes have no network namespaces, the cluster also blocks links, with TCP relays. A node's "place" is its current
+processes, namespaces and addresses (`AgentHost.place`). It is looked up anew at each injection, because a container's pid and namespace
+change with each start.
 
 Undoing: every effect is filed under its fault id (`token`) before it is made, so an interrupted injection is still undone. `undo` visits
-each place that may hold an effect: undo functions, disks, relays, the agent, and the nodes held down. `heal` does that for every id, starts
-all nodes and checks that no trace remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
-If the agent dies, its watchdog heals its faults, which are then marked as lost and do not count as exercised.
+everything that may hold an effect: undo functions, disks, relays, the agent, and the nodes held down. `heal` does that for every id, starts
+all nodes and checks that no effect remains. For example, if faults A and B both kill n1, undoing A leaves it down, and undoing B starts it.
+If the agent dies, its watchdog process heals its faults, which are then marked as lost and do not count as exercised.
 
-A fault is exercised if: a partition dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill
-stopped a running service, which stayed down; or a live process still saw the wrong time when a clock fault ended.
+Methods return evidence, a dict. Its key `in_place` says that the requested change (the fault, or its undoing) was verified, and `why` gives
+the reason if not. The evidence of an undo also says whether the fault was `exercised`, that is, really affected the system: a partition
+dropped packets between the nodes; a pause stopped running processes for its whole duration; a kill stopped a running service, which stayed
+down; or a live process still saw the wrong time when a clock fault ended.
 """
 
 from __future__ import annotations
@@ -75,6 +79,7 @@ class AgentPlane:
         self.emit("mechanisms", {name: msgspec.to_builtins(mechanism) for name, mechanism in self._mechanisms.items()})
 
     async def _open(self, sweep: Mapping[str, Sequence[int]] | None = None) -> None:
+        """Start an agent and ask it which effects work. `sweep` (node -> pids) lists the processes to clean up after a lost agent."""
         link: AgentLink = getattr(self.host, "agent_link", AgentLink)()
         known = {name: getattr(self.host, name, None) for name in ("volumes", "record")}
         settings = {"links": self._relay is None, "slowdown": measure_slowdown(), **known, **({"sweep": sweep} if sweep else {})}
@@ -87,6 +92,7 @@ class AgentPlane:
         self._link = link  # only once it answers; until then commands wait for the replacement
         self.agent_pids = (answer["pid"], answer["watchdog"])
         self._mechanisms = {effect: Mechanism(effect, **found) for effect, found in answer["mechanisms"].items()}
+        # What the cluster and the relays know about their own abilities overrides the agent's answer.
         lacks: Mapping[str, str] = getattr(self.host, "lacks", {})
         self._mechanisms.update({effect: Mechanism(effect, works=False, why=why) for effect, why in lacks.items()})
         if self._relay is not None:
@@ -240,6 +246,8 @@ class AgentPlane:
 
     async def undo(self, token: str) -> Evidence:
         """Undo all effects of one fault. Return evidence of whether it was exercised and is now gone."""
+        # Each holder of an effect adds one part of the evidence. Disks come before kills, since a node cannot start on a
+        # dead disk.
         parts = await self._pending_undo.run_undo(token)
         if token in self._disks.dead:
             parts.append(await self._disks.undo(token))
@@ -252,12 +260,18 @@ class AgentPlane:
             parts.append({"exercised": False, "in_place": True, "why": "the fault agent was lost; its watchdog healed this fault early"})
         if token in self._down:
             parts.append(await self._undo_kill(token))
+        # Last, with the causes removed, restart the services that exited on their own under this fault.
         parts += await self._disks.end_allowed_exits(token)
         parts += await self._restart_exited(token)
         return merge_undo_evidence(parts)
 
     async def heal(self, closing: bool = False) -> Evidence:
-        """Undo everything, start all nodes, and check that nothing is left."""
+        """Undo everything, start all nodes, and check that nothing is left. With `closing`, also refuse all later injections.
+
+        The evidence has the keys `healed`, `left` (all remaining problems), `ours` (those that are the harness's failure and not the
+        target's), `tokens` (fault id -> the evidence of its undo), `damaged` (node -> files) and `others` (the active faults of other
+        harnesses).
+        """
         self.closing = self.closing or closing
         deadline = time.monotonic() + scale_limit(IN_FLIGHT_S)
         # An injection that is still in progress could take effect after its undo.
@@ -266,9 +280,9 @@ class AgentPlane:
         held = self._pending_undo.tokens
         held += [*self._in_agent, *self._lost, *self._down, *self._disks.tokens, *(self._relay.tokens if self._relay is not None else ())]
         ordered = sorted(dict.fromkeys(held), key=self._pending_undo.has_undo)  # undo functions need a working target: last
-        with_undo_function = {
-            token for token in ordered if self._pending_undo.has_undo(token)
-        }  # their failures are the target's, not "ours"
+        # Note these before a successful undo unregisters them. If an undo function fails, the target is to blame, not the
+        # harness.
+        with_undo_function = {token for token in ordered if self._pending_undo.has_undo(token)}
         results, ours = {}, []
         for token in ordered:
             try:
@@ -276,10 +290,12 @@ class AgentPlane:
             except (SplitbrainError, OSError, TimeoutError) as error:  # continue with everything else, including nodes that are down
                 ours.append(str(error).partition("\n")[0] or type(error).__name__)
         try:
+            # As a safety net, let the agent undo whatever it still holds.
             await self._call("heal")
         except (AgentError, LostError) as error:
             ours.append(str(error))
         started = await self._start(names := [node.name for node in self.host.nodes])
+        # Collect the remaining problems: first the harness's own, then the target's.
         reasons = {token: str(each["why"]) for token, each in results.items() if each.get("why") and not each["in_place"]}
         ours += [why for token, why in reasons.items() if token not in with_undo_function]
         ours += await self.traces()
@@ -301,6 +317,7 @@ class AgentPlane:
 
     @contextlib.asynccontextmanager
     async def _injecting(self, effect: str) -> AsyncIterator[None]:
+        """Count an injection as in progress, so that `heal` waits for it. Raise Unsupported if the effect may not be injected."""
         mechanism = self._mechanisms.get(effect, Mechanism(effect, works=False, why=UNSUPPORTED_REASON))
         if not mechanism.works:
             raise Unsupported(mechanism.why + (f"; {mechanism.mend}" if mechanism.mend else ""))
@@ -313,6 +330,7 @@ class AgentPlane:
             self._injections -= 1
 
     async def _inject(self, effect: str, do: str, request: dict[str, Any]) -> Evidence:
+        """Send the command `do` to the agent, after recording the fault for undoing. `request` needs the keys `token` and `nodes`."""
         self._in_agent[request["token"]] = list(request["nodes"])
         self._pending_undo.allow_exits_for(request["token"], effect, list(request["nodes"]))
         try:
@@ -336,6 +354,7 @@ class AgentPlane:
         return results
 
     async def _undo_kill(self, token: str) -> Evidence:
+        """Start the nodes that this fault keeps down, except those that another fault keeps down too."""
         kill = self._down.pop(token)
         held = {node for other in self._down.values() for node in other.nodes}
         mine = [node for node in kill.nodes if node not in held]
@@ -364,9 +383,12 @@ class AgentPlane:
         nodes = [node for node in nodes if node not in getattr(self.host, "finished", ())]  # do not start finished jobs again
         held = await self._other_harnesses.sync_down_nodes(self.held_down())
         was_running = {node: (await self.host.status(node)).running for node in nodes}
+        # A node stays down while its disk is dead, or while another harness keeps it down.
         waits = dict.fromkeys((node for node in self._disks.dead_nodes() if not was_running.get(node, True)), "its disk")  # until mounted
         waits |= {node: holder for node, holder in held.items() if not was_running.get(node, True)}
         nodes = [node for node in nodes if node not in waits]
+        # A restarted node has new processes and perhaps a new network namespace, which its active faults do not cover yet.
+        # So keep telling the agent where the node is while it starts, and once more afterwards.
         starting = asyncio.ensure_future(self.host.start([node for node in nodes if not was_running[node]]))
         affected = [node for node in nodes if any(node in concerned for concerned in self._in_agent.values())]
         try:
@@ -395,6 +417,7 @@ class AgentPlane:
         return found.annotate(await self._inject(effect, do, asked))
 
     async def _places(self, nodes: Sequence[str] | set[str] | Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+        """Return node -> its current `Place`, as the dict that the agent expects."""
         ordered = sorted(nodes)
         places = await asyncio.gather(*(self.host.place(node) for node in ordered))
         return {
@@ -459,6 +482,7 @@ class AgentPlane:
     async def _replace_agent(self) -> None:
         """Start a new agent in place of a dead one, and mark the dead one's faults as lost."""
         async with self._lock:
+            # Another caller may have replaced the agent while this one waited for the lock.
             if not self._link.gone.is_set():
                 return
             self._mark_lost()

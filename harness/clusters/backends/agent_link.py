@@ -1,7 +1,8 @@
-"""The connection to one fault agent: sends commands, receives answers, renews the heartbeat lease, and detects the agent's exit.
+"""The connection to one fault agent: sends commands, receives answers, renews the lease, and detects the agent's exit.
 
-The fault backend deals with nodes and faults; this module deals with processes, pipes and lines. The heartbeat process (`heartbeat.py`)
-sits between the harness and the agent. Both run in a separate session, so Ctrl-C reaches only the harness, which can then heal in order.
+A command is a JSON line {"id", "do": the command's name, ...}, and its answer is {"id", "ok" or "error"}. The heartbeat process
+(`heartbeat.py`) sits between the harness and the agent. The lease is the time until which that process may send heartbeats for the harness;
+once they stop, the agent heals. Both processes run in a separate session, so Ctrl-C reaches only the harness, which can then heal in order.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
 """Disk faults: coordinates the fault agent's work on disks and files with killing and starting nodes.
 
 A power fault has three steps: the agent stops the processes and shuts the disks down, the cluster kills the nodes, and the agent remounts
-the disks. A disk stays shut down until it is remounted, even if the agent is lost in between. So the undo record (`dead`) is kept here and
-not in the agent, and a disk is entered in it before the agent is asked to shut it down.
+the disks. A disk that is shut down is "dead", and stays so until it is remounted, even if the agent is lost in between. So the record of
+dead disks is kept here and not in the agent, and a disk is entered in it before the agent is asked to shut it down.
 
 Damage (flipped bits, truncated or overwritten files) is never undone; `damaged` lists the files. A majority of the nodes must keep its
-data, or else data loss would be the fault's doing and not the system's. So over the whole run at most a minority is damaged, except on
-request or in the helix layout, which damages different parts on each node. A file that several nodes share counts for each of them.
+data, or else data loss would be the fault's doing and not the system's. So over the whole run at most a minority is damaged. There are two
+exceptions: the user may ask for more (`majority_too`), and the "helix" layout damages a different part of the files on each node. A file
+that several nodes share counts for each of them.
 """
 
 from __future__ import annotations
@@ -77,10 +78,10 @@ class DiskFaults:
         self._allowed_exits: dict[str, tuple[list[str], str]] = {}  # fault id -> (nodes that may exit on their own, the effect)
         self.damaged: dict[str, list[str]] = {}  # node -> its files
         self._damaged_nodes: set[str] = set()  # nodes that count against the minority limit
-        self._helix = False
+        self._helix = False  # whether any damage so far used the helix layout
 
     async def inject(self, token: str, nodes: Sequence[str], name: str, how: Mapping[str, Any]) -> Evidence:
-        """Inject one disk effect. Effects that need a process skip the nodes that have none."""
+        """Inject the disk effect `name` (power, eio, full, slow or damage). Effects that need a process skip nodes without one."""
         if name == "damage":
             return await self._damage(token, nodes, dict(how))
         places = await self._backend.places(nodes)
@@ -99,6 +100,7 @@ class DiskFaults:
         evidence = await self._backend.inject(f"disk:{name}", "disk", {"token": token, "what": {name: dict(how)}, "nodes": up})
         if name in ("power", "eio"):
             self._backend.let_go(token)  # there is nothing for the agent to undo
+            # Keep as dead only the disks whose shutdown call returned 0, or all of them if the agent reported nothing.
             reports = evidence.get("nodes", {})
             died = {node: {**place, "open_files": reports.get(node, {}).get("open_files", 0)} for node, place in up.items()}
             self.dead[token] = {node: place for node, place in died.items() if not reports or reports[node].get("returned") == 0}
@@ -135,6 +137,7 @@ class DiskFaults:
             results.update(found)
             for node in [node for node, each in found.items() if each["in_place"]]:
                 dead.pop(node)
+            # Only a busy disk is worth another attempt.
             if time.monotonic() > deadline or not any(each.get("busy") for each in found.values()):
                 break
         if not dead:
@@ -159,7 +162,10 @@ class DiskFaults:
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     async def _damage(self, token: str, nodes: Sequence[str], how: dict[str, Any]) -> Evidence:
-        """Damage files, either with the services running, or with them killed until the fault is undone."""
+        """Damage files, either with the services running, or with them killed until the fault is undone.
+
+        The settings used here are `service` ("down" kills it), `layout`, `majority_too`, `kind`, `age` (seconds) and `files`.
+        """
         names = [node.name for node in self._backend.host.nodes]
         self._require_intact_majority(nodes, how, names)
         dependents = dependent_nodes(self._backend.host, nodes) if how["service"] == "down" else {}
@@ -168,6 +174,7 @@ class DiskFaults:
         start = time.monotonic()
         places = await self._backend.places(nodes)
         down = sorted(node for node, place in places.items() if not place["pids"])
+        # Files inside a container are reached through its process, so a stopped container is skipped.
         reachable = {node: place for node, place in places.items() if place["pids"] or not place["root"]}
         if not reachable:
             return {
@@ -179,6 +186,7 @@ class DiskFaults:
             for node, folders in (await describe_folders(list(reachable))).items():
                 reachable[node]["whose"] = folders
         try:
+            # The agent first only opens the files. Nothing is changed until every node has passed the checks.
             opened = (await self._backend.ask("disk_open", token=token, nodes=reachable, what=what))["nodes"]
             if refused := {node: each["refused"] for node, each in opened.items() if each.get("refused")}:
                 labels = {node.name: f"{node.name} ({node.label})" if node.label else node.name for node in self._backend.host.nodes}
@@ -203,6 +211,7 @@ class DiskFaults:
             return {"in_place": False, "why": str(error), "nodes": {}}
         for node, found in evidence["nodes"].items():
             found.update({"shared": opened[node]["shared"]} if opened[node].get("shared") else {})
+        # List the changes that were really made, so that a replay can repeat exactly those.
         exact = {node: [each["act"] for each in found["damage"] if each["changed"]] for node, found in evidence["nodes"].items()}
         took_ms = round((time.monotonic() - start) * 1e3, 2)
         return {**evidence, "mechanism": "writes to the node's files", "replay": {"exact": exact}, "took_ms": took_ms}

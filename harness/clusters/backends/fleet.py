@@ -1,8 +1,8 @@
-"""Several fault agents behind the interface of one: each host's agent gets its part of a command at once, and the evidence is merged.
+"""Several fault agents (a "fleet") behind the interface of one. Each gets its part of a command at once, and the evidence is merged.
 
 Each ssh host has its own agent, with its own heartbeats and watchdog, but the fault backend talks to a single `AgentLink`. Commands are
-split by their `nodes` or `pairs`. A link is blocked at the receiver and degraded at the sender (`fleet_links.py`). A probe involves two
-agents, so the fleet coordinates it, before and after a fault.
+split by their `nodes` or `pairs`. A link is blocked at the receiver and degraded at the sender (`fleet_links.py`). A probe is a datagram
+that tests a link. It involves two agents, so the fleet coordinates the probes before and after a fault.
 
 If one agent is lost, the others heal and the whole fleet is replaced, so a fault never continues on only some of its hosts.
 """
@@ -23,7 +23,11 @@ OPEN_PROBE_TIMEOUT_S, BLOCKED_PROBE_TIMEOUT_S = 0.3, 0.15  # probes between host
 
 
 class AgentFleet:
-    """The agents of all hosts, with the interface of `AgentLink`. `argv_of(node)` is the command that runs that host's agent."""
+    """The agents of all hosts, with the interface of `AgentLink`.
+
+    `argv_of(node)` is the command that runs that host's agent. `connections(node)` identifies the harness's ssh connection to the host,
+    which faults must spare.
+    """
 
     def __init__(self, nodes: Sequence[str], argv_of: Callable[[str], Sequence[str]], connections: Callable[[str], Sequence[str]]) -> None:
         self.gone = asyncio.Event()
@@ -116,6 +120,7 @@ class AgentFleet:
         freed = [pair for pair in pairs if pair not in still_blocked]
         if not freed:
             return answer
+        # A freed pair has failed to heal if its probes arrived before the block and do not arrive now.
         silent = sorted(set(freed) & self._probed_open - await self._probe(freed, places, OPEN_PROBE_TIMEOUT_S))
         if silent:
             why = f"probes from {silent[0][0]} to {silent[0][1]} still do not arrive"
@@ -134,6 +139,7 @@ class AgentFleet:
 
     async def _probe(self, pairs: Sequence[Pair], places: Mapping[str, Any], wait_s: float) -> set[Pair]:
         """Return the pairs between which datagrams arrive. All agents listen, then all send, then all report."""
+        # A path is (pair, source address, destination address), with both addresses of the same IP version.
         paths = {
             (pair, a, b)
             for pair in pairs
@@ -143,6 +149,7 @@ class AgentFleet:
         }
         if not paths:
             return set()
+        # The nonce tells this round's datagrams from late ones of an earlier round.
         nonce = secrets.token_hex(8)
         ends = sorted({(node, address) for (one, other), a, b in paths for node, address in ((one, a), (other, b))})
         bound = await self._call_each(
@@ -154,6 +161,7 @@ class AgentFleet:
             if (destination, b) in ports:
                 send_requests.setdefault(source, {"nonce": nonce, "paths": []})["paths"].append([a, b, ports[destination, b]])
         send_reports = await self._call_each("speak", send_requests)
+        # Tell each receiver how many datagrams were sent on each of its paths, and ask which arrived.
         sent = {(node, a, b): number for node, answer in send_reports.items() for a, b, number in answer["sent"]}
         requests: dict[str, Answer] = {}
         for (source, destination), a, b in sorted(paths):
@@ -204,6 +212,7 @@ def split_command(do: str, fields: Answer, nodes: Sequence[str]) -> dict[str, An
     if "nodes" not in fields:
         return {node: dict(fields) for node in nodes}
     found = {}
+    # A field that maps exactly the command's nodes to values is narrowed to the host's own entry.
     for node in nodes:
         if node in fields["nodes"]:
             found[node] = {

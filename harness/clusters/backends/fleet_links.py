@@ -1,7 +1,7 @@
 """Degraded links and connection resets between ssh hosts, which need the agents at both ends.
 
-A link is degraded at the sender and measured at the receiver, and a connection is reset from both sides. Each agent does its half
-(`host_bursts.py`, `host_resets.py`), and this module coordinates them.
+A link is degraded at the sender and measured at the receiver, with a burst of probe datagrams (a "train" in the agents' commands). A
+connection is reset from both sides. Each agent does its half (`host_bursts.py`, `host_resets.py`), and this module coordinates them.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class ProbePath(NamedTuple):
 
 
 class FleetLinks:
-    """Link faults that need the agents of several hosts. `each` sends a command to several of them concurrently."""
+    """Link faults that need the agents of several hosts. It is given a function that sends a command to several agents concurrently."""
 
     def __init__(self, each: CallEach) -> None:
         self._call_each = each
@@ -45,15 +45,20 @@ class FleetLinks:
 
     async def verify(self, token: str, answer: Answer, cut: Collection[Pair]) -> Answer:
         """Measure the degraded pairs, except blocked ones, and add the results to the evidence."""
+        # The senders list the paths to probe. Each entry holds the four fields of a ProbePath and then the link's expected
+        # quality.
         paths = {ProbePath(*found[:4]): found[4] for found in answer.pop("prove", [])}
         self._degraded[token] = dict.fromkeys(paths, False)
         seen = await self._send_bursts({path: quality for path, quality in paths.items() if path[:2] not in cut}, whole=False)
+        # Ask the senders whether the probes really passed through their degrading rules.
         counted = await self._call_each("shape-proved", {source: {"token": token} for source in sorted({path.source for path in paths})})
         passed = {(node, own, peer) for node, found in counted.items() for own, peer, number in found["seen"] if number}
         for path, found in seen.items():
             self._degraded[token][path] = found["reached"]
             if not found["why"] and (path.source, path.own, path.peer) not in passed:
                 found["why"] = f"{path.own} to {path.peer}: probes did not pass through the degraded link"
+        # A pair is verified if none of its paths has a problem. Without a measurement, the only proof is the installed
+        # rule.
         for pair in answer["pairs"]:
             mine = [found for path, found in seen.items() if path[:2] == (pair["src"], pair["dst"])]
             why = pair.get("why") or next((found["why"] for found in mine if found["why"]), "")
@@ -86,7 +91,10 @@ class FleetLinks:
         return {**answer, "in_place": False, "why": "; ".join([*filter(None, [answer.get("why")]), why])}
 
     async def _send_bursts(self, paths: Mapping[ProbePath, Answer], whole: bool) -> dict[ProbePath, Answer]:
-        """Send a probe burst on each path and return the measurements. All agents listen, then all send, then all report."""
+        """Send a probe burst on each path and return the measurements. All agents listen, then all send, then all report.
+
+        `paths` maps each path to its expected quality. `whole` means that the links are expected to be healthy.
+        """
         if not paths:
             return {}
         nonce, ordered = secrets.token_hex(8), sorted(paths)
@@ -107,6 +115,7 @@ class FleetLinks:
             share = report_requests.setdefault(path.destination, {"nonce": nonce, "paths": [], "whole": whole})
             share["paths"].append([index, paths[path], sent.get(index, 0), f"{path.own} to {path.peer}"])
         found: dict[ProbePath, Answer] = {}
+        # Poll each receiver until it reports. After the deadline, `last` makes it report whatever it has.
         while report_requests:
             last = time.monotonic() > deadline
             receive_reports = await self._call_each(
@@ -126,6 +135,7 @@ class FleetLinks:
         tried = [pair for pair in wanted if pair not in blocked]
         opened = await self._connectable_pairs(tried, places) | blocked  # a firewall may forbid some pairs even without a fault
         before = after = await self._connections_between(wanted, addresses)
+        # Repeat until the original connections are gone. Connections opened in the meantime do not count.
         for _ in range(MAX_RESET_ATTEMPTS):
             if not any(after.values()):
                 break
@@ -137,6 +147,7 @@ class FleetLinks:
                 if time.monotonic() > deadline or not any(after.values()):
                     break
                 await asyncio.sleep(POLL_INTERVAL_S)
+        # A reset must not keep the nodes from connecting again.
         again = await self._connectable_pairs(tried, places)
         reports: list[Answer] = []
         for a, b in wanted:
@@ -166,6 +177,7 @@ class FleetLinks:
         }
         found: dict[Pair, set[tuple[Any, ...]]] = {}
         for a, b in pairs:
+            # Entry 2 is the peer's address. A connection as b sees it is turned around to match a's view.
             here = {each for each in seen[a] if each[2] in addresses[b]}
             found[a, b] = here | {(*each[2:], *each[:2]) for each in seen[b] if each[2] in addresses[a]}
         return found
@@ -176,6 +188,7 @@ class FleetLinks:
             node: [str(address) for network, address in place["addresses"] if network == PEER_NETWORK] for node, place in places.items()
         }
         paths = [(a, b, x, y) for a, b in pairs for x in shared[a] for y in shared[b] if (":" in x) == (":" in y)]
+        # "door" makes an agent listen on the given addresses (on none, to stop), and "knock" makes it try to connect.
         listeners = {b: {"addresses": shared[b]} for _, b, _, _ in paths}
         ports = {node: found["ports"] for node, found in (await self._call_each("door", listeners)).items()}
         connect_requests: dict[str, Answer] = {}

@@ -49,6 +49,7 @@ def relay(agent: subprocess.Popen[bytes]) -> int:
             now = time.monotonic()
             if now >= beat_at:
                 beat_at = now + HEARTBEAT_INTERVAL_S
+                # Once the lease has expired, heartbeats stop and the agent heals.
                 if now < alive_until:
                     _write(to_agent, HEARTBEAT)
         except BrokenPipeError:  # in either direction: close the agent's stdin, so that it heals

@@ -1,8 +1,11 @@
 """Selects the links that a network fault can affect.
 
 Containers that share a network namespace have the same addresses, so a fault on one affects all of them, and all are reported. Containers
-without a network of their own are skipped. Neither a container on its host's network, nor a pair with no network in common, may prevent the
-fault on the other links. A node's `Place` says whose network it uses.
+without a network of their own are skipped. A container on its host's network, or a pair with no network in common, must not prevent the
+fault on the other links.
+
+This module reads three keys of a node's location (`Place`): `mates` lists the other nodes in its network namespace, `besides` lists the
+containers there that are not nodes, and `not_its` says why the node has no network of its own (empty if it has one).
 """
 
 from __future__ import annotations
@@ -59,6 +62,7 @@ async def select_links(pairs: Iterable[Pair], places_of: Callable[[set[str]], Aw
         for a, b in requested
         if not places[a]["not_its"] and not places[b]["not_its"] and b not in mates[a] and _share_network(places[a], places[b])
     }
+    # Rules match addresses, so a fault on one pair also affects the mates of both its ends.
     affected = sorted({(a, b) for source, destination in eligible for a in mates[source] for b in mates[destination]})
     ends = {node for pair in affected for node in pair}
     skipped = {node: _skip_reason(node, requested, places, mates) for pair in requested for node in pair if node not in ends}

@@ -1,6 +1,8 @@
 """Degraded links made by relays, which can delay and throttle streams and reset connections.
 
-Without namespaces there is no access to packets, so this is all that can be done to TCP. The effects end with the harness.
+A relay is a TCP proxy in front of a node, used where nodes have no network namespaces. It has no access to packets, so this is all that it
+can do to TCP. A link's "quality" is a dict with the optional keys `delay_ms`, `jitter_ms`, `rate_kbit` and `loss`. The effects end with the
+harness.
 """
 
 from __future__ import annotations
@@ -100,9 +102,12 @@ class RelayDegradations:
         return {**evidence, "why": "; ".join(reasons)} if reasons else evidence
 
     async def _verify(self, pair: Pair, degradation: Mapping[str, float], cut: bool) -> dict[str, Any]:
+        """Time one probe on the pair, and check that it took at least as long as the degradation demands."""
         report: dict[str, Any] = {"src": pair[0], "dst": pair[1], "in_place": True, "proof": "rule"}
         if cut:
             return report
+        # A rate limit shows only in a probe that is large enough. The least time is the shortest delay plus the time to
+        # transmit it.
         bytes_per_ms = degradation["rate_kbit"] / 8
         size = int(min(MAX_PROBE_BYTES, max(MIN_PROBE_BYTES, bytes_per_ms * RATE_PROBE_S * 1e3))) if bytes_per_ms else 0
         min_ms = max(0.0, degradation["delay_ms"] - degradation["jitter_ms"]) + (size / bytes_per_ms if bytes_per_ms else 0.0)

@@ -81,11 +81,11 @@ class RelayPartitions:
         for pair in cut.pairs:
             count, base = counts.get(pair, 0), cut.base.get(pair, 0)
             reports.append({"src": pair[0], "dst": pair[1], "dropped": count - base if count >= base else count})
+        # Probe only the pairs that no other fault still affects.
         unblocked = [pair for pair in cut.pairs if pair not in self._blocked_pairs() and pair not in self.shapes.degraded_pairs]
         through = await asyncio.gather(*(self._links.probe(*pair) for pair in unblocked))
-        down = {
-            node for pair in unblocked for node in pair if not (await self._status(node)).running
-        }  # a node that is down answers no probe
+        down = {node for pair in unblocked for node in pair if not (await self._status(node)).running}
+        # A node that is down answers no probe, so its silence is not a failure.
         silent = [pair for pair, arrived in zip(unblocked, through, strict=True) if not arrived and not down & set(pair)]
         idle = [[pair["src"], pair["dst"]] for pair in reports if not pair["dropped"]]
         evidence: Evidence = {

@@ -75,6 +75,8 @@ class ClientFaultBackend:
             )
         if self._closing:
             raise Unsupported("the run is being healed, so no more faults are injected")
+        # Wait only until the client links are blocked (or that fails). Their probes then overlap with the partition between
+        # nodes.
         begun = asyncio.Event()
         cutting = asyncio.ensure_future(self._relay.cut(token, clients, begun))
         begins = asyncio.ensure_future(begun.wait())
@@ -84,6 +86,7 @@ class ClientFaultBackend:
             between = [await self._backend.cut(token, nodes)] if nodes else []
             parts = [*between, await cutting]
         except BaseException:
+            # Let the client partition finish before undoing it, or it could take effect after its undo.
             await asyncio.wait({cutting})
             await self._relay.undo(token)
             raise

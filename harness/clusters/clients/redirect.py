@@ -66,6 +66,7 @@ def redirect_connections() -> Iterator[None]:
 
 @contextlib.contextmanager
 def _patched(owner: Any, name: str, wrap: Callable[[Any], Any]) -> Iterator[None]:
+    """Replace the attribute with `wrap(original)` inside the `with` block. An inherited attribute is restored by deleting the override."""
     own, original = name in vars(owner), getattr(owner, name)
     setattr(owner, name, functools.wraps(original)(wrap(original)))
     try:
@@ -81,6 +82,7 @@ def _wrap_create_connection(create: Any) -> Any:
     async def create_connection(loop: Any, factory: Any, host: Any = None, port: Any = None, **more: Any) -> Any:
         to = redirect_address((host, port))
         if to != (host, port) and more.get("ssl") and not more.get("server_hostname"):
+            # TLS must still check the certificate against the node's name, not the relay's.
             more["server_hostname"] = host
         return await create(loop, factory, *to, **more)
 

@@ -60,7 +60,11 @@ class Listener:
 
 
 class Relay:
-    """An epoll loop that serves all listeners of one run."""
+    """An epoll loop that serves all listeners of one run.
+
+    New listeners arrive on the Unix socket given to the constructor. Each message has `door` (the listener's id), `home` (the clients'
+    node), `node` and `to` (the node's current address). `lapsed` is True if blocks were lifted because the harness was silent.
+    """
 
     def __init__(self, doors: socket.socket, silence_s: float) -> None:
         self.poll = select.epoll()
@@ -85,6 +89,7 @@ class Relay:
             now = time.monotonic()
             while self._timers and self._timers[0][0] <= now:
                 heapq.heappop(self._timers)[2]()
+            # A harness that hangs must not leave its clients blocked.
             if self.blocked and now - self.last_command_at > self.silence_s:
                 self.lapsed = True
                 self._set_blocked(())
@@ -137,6 +142,7 @@ class Relay:
                 client_side, peer = listener.socket.accept()
             except OSError:
                 return
+            # A probe only tests the handshake, and is not forwarded to the node.
             if peer in self._probes:
                 self._probes.discard(peer)
                 client_side.close()
@@ -146,6 +152,7 @@ class Relay:
             node_side, listener.spare = listener.spare or self._connect(listener), None
             stream = Stream(self.poll, client_side, node_side, partial(self._on_stream_closed, listener))
             listener.streams.add(stream)
+            # The client's socket is not read until the node has accepted (see `_on_connected`).
             self._apply_to(listener, stream, *self._blocked_directions(listener))
             self._watch(node_side, OUT, partial(self._on_connected, listener, stream))
             self._call_later(CONNECT_TIMEOUT_S, partial(self._give_up, listener, stream))
@@ -233,7 +240,9 @@ class Relay:
             self._apply(listener)
 
     def _apply(self, listener: Listener) -> None:
+        """Attach or remove the drop filters of a listener and its connections, to match the blocked pairs."""
         requests, answers = self._blocked_directions(listener)
+        # A handshake needs both directions, so blocking either one filters the listening socket.
         self._filter(listener.socket, (listener.home, listener.node, "requests" if requests else "answers"), requests or answers)
         if (requests or answers) and not listener.open:  # a refusal could not cross a blocked link
             self._open(listener)
@@ -241,12 +250,15 @@ class Relay:
             self._apply_to(listener, stream, requests, answers)
 
     def _apply_to(self, listener: Listener, stream: Stream, requests: bool, answers: bool) -> None:
+        """Set the filters of one connection. Requests arrive on the client's socket, and answers on the node's."""
         self._filter(stream.near.socket, (listener.home, listener.node, "requests"), requests)
         self._filter(stream.far.socket, (listener.home, listener.node, "answers"), answers)
 
     def _filter(self, sock: socket.socket, direction: Direction, blocked: bool) -> None:
+        """Attach or remove one socket's drop filter. On removal, add the packets that it dropped to the count for `direction`."""
         if blocked and sock not in self._filtered:
             self._filtered[sock] = (direction, count_dropped(sock))
+            # Keepalives from an earlier heal would go unanswered and close the connection, which should only stall.
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 0)
             attach_drop_filter(sock)
         elif not blocked and sock in self._filtered:
@@ -292,9 +304,12 @@ class Relay:
         deadline = time.monotonic() + (BLOCKED_PROBE_TIMEOUT_S if cut else OPEN_PROBE_TIMEOUT_S)
 
         def poll_probes() -> None:
+            # Only the full timeout shows that a link is blocked. If all links should be open, stop once all probes have
+            # connected.
             if probes and time.monotonic() < deadline and (cut or not all(is_connected(sock) for _, _, sock in probes)):
                 self._call_later(PROBE_POLL_S, poll_probes)
                 return
+            # A listener is wrong if its probe connected although it is blocked, or failed although it is open.
             wrong = []
             for listener, blocked, sock in probes:
                 if (arrived := is_connected(sock)) == blocked:

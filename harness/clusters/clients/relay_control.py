@@ -119,6 +119,7 @@ class ClientRelay:
             if known == to:
                 return address
             message = {"home": home, "node": node, "to": to}
+            # The listener exists, but the node's address has changed. Otherwise create one and pass its socket to the relay.
             if number:
                 self._listener_channel.send(json.dumps({**message, "door": number}).encode())
             else:
@@ -225,6 +226,7 @@ class _RelayedSite:
 def _create_listener(address: str) -> socket.socket:
     """Return a listening socket that keeps its port after it stops listening. Linux does so only for a port bound by number."""
     while True:
+        # Let Linux pick a free port, release it, and then bind it by number.
         with socket.create_server((address, 0)) as found:
             at = found.getsockname()
         with contextlib.suppress(OSError):  # taken meanwhile

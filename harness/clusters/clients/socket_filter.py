@@ -15,6 +15,7 @@ import struct
 SO_ATTACH_FILTER, SO_DETACH_FILTER, SO_MEMINFO = 26, 27, 55  # linux/asm-generic/socket.h
 MEMINFO_DROPS, MEMINFO_VARS = 8, 9  # linux/sock_diag.h: SK_MEMINFO_DROPS, SK_MEMINFO_VARS
 _RETURN = 0x06  # BPF_RET | BPF_K: accept the given number of bytes of the packet
+# A program of one instruction, "accept 0 bytes", and the struct sock_fprog (length, pointer) that refers to it.
 _code = ctypes.create_string_buffer(struct.pack("HBBI", _RETURN, 0, 0, 0))
 _PROGRAM = struct.pack("@HP", 1, ctypes.addressof(_code))
 

@@ -24,9 +24,9 @@ class StreamEnd:
 
     def __init__(self, stream: Stream, its: socket.socket) -> None:
         self.stream, self.socket = stream, its
-        self.other = self
+        self.other = self  # the stream's other end; set by Stream
         self.unsent = b""  # bytes that the socket could not take yet
-        self.at_eof = self.hung_up = False  # ended: EOF was read; gone: closed in both directions
+        self.at_eof = self.hung_up = False  # at_eof: EOF was read; hung_up: closed in both directions and removed from epoll
 
     def handle_events(self, events: int) -> None:
         """Handle the socket's epoll events."""
@@ -52,12 +52,14 @@ class StreamEnd:
             self._update_events()
             other.finish()
             return
+        # Send directly unless earlier bytes are waiting, which must go first.
         if not other.unsent:
             with contextlib.suppress(BlockingIOError):
                 sent = other.socket.send(data)
                 if sent == len(data):
                     return
                 data = data[sent:]
+        # Buffer the rest. Reading from this socket pauses until the other one has sent it.
         other.unsent += data
         other._update_events()
         self._update_events()

@@ -121,6 +121,7 @@ class AddressRestorer:
             placeholder: {(attachment.network, address) for attachment in there for address in attachment.addresses}
             for placeholder, there in self._placeholders.items()
         }
+        # A placeholder from an earlier step may occupy one of this container's own addresses.
         self._remove_placeholders([placeholder for placeholder, there in held.items() if there & wanted])
         for attachment in attachments if self._image else ():
             dynamic = next((address for address in attachment.addresses if address not in attachment.fixed), "")
@@ -191,6 +192,7 @@ def free_below(network: Mapping[str, Any], address: str) -> list[str]:
         reserved = [pool.get("Gateway"), *(pool.get("AuxiliaryAddresses") or {}).values()]
         reserved += [each.get(key) for each in (network.get("Containers") or {}).values() for key in ("IPv4Address", "IPv6Address")]
         taken = {ip_address(each.partition("/")[0]) for each in reserved if each} | {subnet.network_address}
+        # Count the free addresses before listing them, since an IPv6 range can be huge.
         first, below = int(chosen.network_address), sum(int(chosen.network_address) <= int(each) < int(wanted) for each in taken)
         if int(wanted) - first - below > MAX_PLACEHOLDERS:
             return []  # too many to occupy: the new address is reported afterwards

@@ -131,7 +131,7 @@ def _in_project(everything: Containers, attach: Attach) -> Containers:
 def _with_labels(everything: Containers, wanted: Sequence[str]) -> Containers:
     """Return the containers that have all wanted labels.
 
-    Each text is first tried as one label, because a value may contain commas; otherwise it is split into several.
+    Each item of `wanted` is first tried as one label, because a value may contain commas; otherwise it is split into several.
     """
     found = list(everything)
     for text in wanted:
@@ -197,6 +197,7 @@ def _exited_last(engine: Engine, chosen: Containers) -> set[str]:
     """Return the ids of the containers that exited at about the same time as the last one."""
     with engine.translate_errors("looking at the containers to attach to"):
         finished_at = {each["Id"]: str(engine.api.inspect_container(each["Id"])["State"].get("FinishedAt") or "") for each in chosen}
+    # Docker reports the year 1 for a container that has never exited.
     ends = {name: datetime.fromisoformat(text) for name, text in finished_at.items() if text[:4] > "0001"}
     return {name for name, end in ends.items() if (max(ends.values()) - end).total_seconds() < SAME_STOP_WINDOW_S}
 
@@ -217,6 +218,7 @@ def _number_nodes(containers: Containers) -> list[Node]:
             number = int(name[1:]) if re.fullmatch(r"[nN][1-9]\d{0,3}", name) else 0
             if 0 < number <= len(containers) and each not in by_number.values():
                 by_number.setdefault(number, each)
+    # The other containers fill the remaining numbers in order.
     taken = {each["Id"] for each in by_number.values()}
     rest = iter([each for each in containers if each["Id"] not in taken])
     return _as_nodes([by_number[i + 1] if i + 1 in by_number else next(rest) for i in range(len(containers))])

@@ -1,7 +1,8 @@
 """The Docker cluster: containers created from a target's recipe (`created.py`), or existing ones that a run attaches to (`attach.py`).
 
 It gives targets and the fault backend what Docker knows: pids, addresses, bridges and exits. The SDK's calls block, so they run in threads.
-The fault agent runs in a helper container (`helper.py`).
+The fault agent runs in a helper container (`helper.py`). Every object that a run creates is labelled with its role; the role "holds" marks
+the placeholder containers of `address_restore.py`.
 """
 
 from __future__ import annotations
@@ -143,6 +144,8 @@ class DockerCluster(DockerSite):
         )
         self._offers = await self._in_thread(self._find_offers)
         self._nodes.watch()
+        # Start the agent and create the containers concurrently. Wait for all steps even if one fails, so that `down` finds
+        # everything.
         steps: list[Any] = [self.plane.open()]
         if not self.spec.attach:
             steps += [self._in_thread(self._make_node, node) for node in self.nodes]
@@ -299,6 +302,7 @@ class DockerCluster(DockerSite):
             self._nodes.ignore_events()
         for task in self._tasks:
             task.cancel()
+        # The agent heals first, while the containers still exist.
         await self.plane.close()
         # An abandoned step may still create things.
         await asyncio.to_thread(wait, list(self._pending), scale_limit(PENDING_STEPS_TIMEOUT_S))
@@ -337,6 +341,8 @@ class DockerCluster(DockerSite):
         await self._endpoints.choose(
             {name: seen for name, seen in self._containers.snapshots.items() if name not in self.apart}, ports_by_node
         )
+        # If the target can neither recognise its containers nor say which ones serve, take those that listen on its ports
+        # as its members.
         if self.spec.attach and ports and not self.apart and not self.nodes[0].instance and type(self.spec.target).serves is Target.serves:
             limit_s, called = float(self.options.get("ready_timeout", 0)), lambda name: self._node(name).label
             self.apart = await find_non_members(self._endpoints, self._containers.snapshots, called, ports, limit_s, self.spec.say)
@@ -450,6 +456,7 @@ class DockerCluster(DockerSite):
         return left
 
     def _take_down(self, keep: bool, left: list[str]) -> None:
+        """Remove what the run created, unless `keep` is set. Raise SetupError with the earlier problems and any new ones."""
         for each in (self._nodes, self._endpoints):
             if each is not None:
                 each.close()
@@ -459,6 +466,7 @@ class DockerCluster(DockerSite):
                 self.spec.say(f"the cluster stays up, healed: {shown}; splitbrain heal removes it")
             else:
                 left += remove_run(self._connected_engine, self.run_id)[1]
+                # The undo record goes last, and stays if anything is left, so that `splitbrain heal` can finish the job.
                 if not left:
                     docker_record.remove_record(self._connected_engine, self.run_id)
             remove_abandoned(self._connected_engine)

@@ -150,6 +150,8 @@ def remove_run(engine: Engine, run_id: str) -> tuple[int, list[str]]:
     """Remove everything with a run's label except its record. Return the number removed and a message for each failure."""
     api, filters = engine.api, {"label": [f"{RUN}={run_id}"]}
     done, left = 0, []
+    # Remove in order of dependency: containers, networks, loop devices, and last the volumes, one of which holds the
+    # devices' images.
     containers = [
         (each["Id"], (each.get("Names") or [each["Id"][:12]])[0].lstrip("/")) for each in api.containers(all=True, filters=filters)
     ]

@@ -35,7 +35,10 @@ ADDRESS, PUBLISHED, FORWARDER = "container address", "published port", "forwarde
 
 
 class Route(NamedTuple):
-    """How one port of one node is reached. `fixed` is the forwarder's address, or None for routes whose address may change."""
+    """How one port of one node is reached.
+
+    `how` is ADDRESS, PUBLISHED or FORWARDER. `fixed` is the forwarder's address, or None for routes whose address may change.
+    """
 
     how: str
     fixed: tuple[str, int] | None = None
@@ -183,8 +186,11 @@ class Endpoints:
 
     async def _forward(self, closed: Sequence[tuple[str, int]], seen: Mapping[str, ContainerSnapshot]) -> None:
         """Use a forwarder for ports that only it can reach, and for containers whose address does not answer at all."""
+        # The container's address remains the route if no forwarder helps.
         self.routes |= dict.fromkeys(closed, Route(ADDRESS))
         ports_to_forward = [(node, seen[node].container, port) for node, port in closed]
+        # Try a forwarder on the Engine host's loopback first. If that cannot be reached from here, try one with published
+        # ports.
         for published in (False, True):
             forwarder = Forwarder(self._engine, self._run_id, self._owner_pid)
             with self._lock:
@@ -205,6 +211,8 @@ class Endpoints:
                 unreachable = [
                     (key, answer, accepts) for key, answer, accepts in zip(closed, direct, accepted_inside, strict=True) if answer != "open"
                 ]
+                # The forwarder is needed if it reaches a port that we cannot, or if a running container's address does not
+                # answer at all. Otherwise nothing listens there, and it is closed.
                 if any(accepts or (answer == "silent" and seen[node].running) for (node, _), answer, accepts in unreachable):
                     self.routes |= {key: Route(FORWARDER, forwarder.addresses[key]) for key, _, _ in unreachable}
                     return

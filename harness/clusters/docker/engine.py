@@ -170,6 +170,7 @@ def start_time(pid: int) -> str:
                 fields = file.read().rpartition(b")")[2].split()
         except (FileNotFoundError, ProcessLookupError):
             return ""
+        # The fields after the program's name begin with the state (Z: zombie, X: dead). Index 19 is the start time.
         return "" if fields[0] in (b"Z", b"X") else fields[19].decode()
     done = subprocess.run(["ps", "-o", "lstart=", "-p", str(pid)], capture_output=True, text=True, check=False)
     return "_".join(done.stdout.split())

@@ -50,6 +50,7 @@ def exec_in_container(
                 break
             if not timed_out and (stop.is_set() or time.monotonic() > give_up_at):
                 timed_out, give_up_at = True, time.monotonic() + EXIT_TIMEOUT_S
+                # Closing the command's stdin makes the wrapping shell kill it.
                 raw.shutdown(socket.SHUT_WR)
             elif timed_out and time.monotonic() > give_up_at:  # in a paused node the command dies only when the node resumes
                 break

@@ -55,7 +55,10 @@ class OtherRuns:
 
 
 def classify_exit(engine: Engine, others: OtherRuns, node: Node, code: int, last: str, apart: Container[str], known: bool) -> ExitEvent:
-    """Classify a container's exit. `apart` holds the nodes that are not members of the target; `known` is False if that is unknown."""
+    """Classify a container's exit.
+
+    The last two arguments are the nodes that are not members of the target, and whether membership is known at all.
+    """
     last_output = f"; it said last: {last}" if last else ""
     is_non_member = node.name in apart
     try:

@@ -46,7 +46,7 @@ def inspect_containers(engine: Engine, nodes: Sequence[Node]) -> dict[str, Conta
 
 
 def read_listening_ports(engine: Engine, shown: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[int, ...]]:
-    """Return node -> the ports on which its container listens. `shown` maps each node to its `docker inspect` output."""
+    """Return node -> the ports on which its container listens, given node -> its `docker inspect` output."""
     listed = {name: _processes(engine, each) for name, each in shown.items()}
     return _ports(engine, listed)
 
@@ -124,7 +124,8 @@ def socket_tables(engine: Engine, nodes: Sequence[Node]) -> dict[str, str]:
 
 
 def _read_tables(engine: Engine, listed: Mapping[str, Mapping[int, tuple[str, ...]]]) -> dict[str, str]:
-    """Return node -> its socket tables. `listed` maps each node to its processes."""
+    """Return node -> its socket tables, given node -> pid -> argv."""
+    # Any one process shows the sockets of its container's whole network namespace.
     first = {name: next(iter(found), 0) for name, found in listed.items()}
     tables: dict[str, list[str]] = {}
     if all(_is_local_process(pid, listed[name].get(pid, ())) for name, pid in first.items() if pid):
@@ -155,6 +156,7 @@ def parse_listening_ports(table: str) -> tuple[int, ...]:
         fields = line.split()
         if len(fields) > 3 and fields[3] == TCP_LISTEN:
             address, _, port = fields[1].partition(":")
+            # Addresses are in little-endian hex, so 127.x.x.x ends in 7F.
             if not address.endswith("7F"):
                 found.add(int(port, 16))
     return tuple(sorted(found))

@@ -48,6 +48,7 @@ def find_listen_address(pid: int, port: int) -> str:
                 fields = line.split()
                 address, _, number = fields[1].partition(":")
                 if fields[3] == LISTENING and int(number, 16) == port:
+                    # Linux prints the address as 32-bit words in the machine's byte order. All zeros means "any address".
                     words = [int(address[i : i + 8], 16) for i in range(0, len(address), 8)]
                     raw = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
                     return socket.inet_ntop(family, raw) if any(raw) else anywhere
@@ -64,6 +65,7 @@ def socket_inside(pid: int, family: int) -> socket.socket:
             return socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
         finally:
             if _libc.setns(own_namespace, CLONE_NEWNET):
+                # Stuck in the node's namespace, so every later socket would be made in the wrong one.
                 os._exit(70)
     finally:
         os.close(own_namespace)

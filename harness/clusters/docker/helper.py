@@ -91,6 +91,7 @@ class FrameParser:
         self._rest += data
         found = []
         while len(self._rest) >= FRAME_HEADER_SIZE:
+            # A frame's header has the stream's number in byte 0, and the length of the data in bytes 4 to 7.
             size = int.from_bytes(self._rest[4:FRAME_HEADER_SIZE], "big")
             if len(self._rest) < FRAME_HEADER_SIZE + size:
                 break

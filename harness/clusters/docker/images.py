@@ -39,7 +39,7 @@ PATH = f"{PROGRAMS}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 HELPER_PACKAGES = ("python3", "nftables", "iproute2", "e2fsprogs")
 BUILD_LIMIT_S = 600.0
 ERROR_CONTEXT_LINES = 12
-UNFINISHED = "-unfinished"
+UNFINISHED = "-unfinished"  # tag suffix of the temporary image that is built without the recipe's Python packages
 PROXIES = ("http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY")
 
 

@@ -26,9 +26,9 @@ class ContainerSnapshot(NamedTuple):
     paused: bool
     pid: int
     exit_code: int | None
-    detail: str
-    terminal: bool
-    addresses: tuple[tuple[str, str], ...]
+    detail: str  # Docker's error message, or else its status
+    terminal: bool  # whether it has a TTY
+    addresses: tuple[tuple[str, str], ...]  # (short network id, address)
     bridges: Mapping[str, str]
     published: Mapping[int, int]  # port -> port of the host
     on_host: bool  # it shares the network of the Engine's host
@@ -155,6 +155,7 @@ def _network_mode(found: Mapping[str, Any]) -> str:
 def link_local(mac: str) -> str:
     """Return the link-local IPv6 address that Linux derives from a MAC address."""
     raw = [int(part, 16) for part in mac.split(":")]
+    # Modified EUI-64: flip the universal/local bit, and insert FF:FE in the middle.
     raw = [raw[0] ^ 2, *raw[1:3], 0xFF, 0xFE, *raw[3:]]
     return "fe80::" + ":".join(f"{(raw[i] << 8) | raw[i + 1]:x}" for i in range(0, 8, 2))
 

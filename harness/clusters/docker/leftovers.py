@@ -1,8 +1,8 @@
 """Finds and removes what killed runs left on this Engine, and checks the Engine for `splitbrain doctor`.
 
-Containers, networks and volumes have no lease, so those of a killed run stay until a command removes them. Their labels identify the owner
-process, and the run's record volume lists the containers it attached to. The agent's `heal` command, run in a helper container, undoes
-nftables tables, stopped processes and clock changes.
+Containers, networks and volumes do not expire, so those of a killed run stay until a command removes them. Their labels identify the owner
+process, and the run's record volume (`record.py`) lists the containers it attached to. The agent's `heal` command, run in a helper
+container, undoes nftables tables, stopped processes and clock changes.
 """
 
 from __future__ import annotations
@@ -100,6 +100,7 @@ def _heal(engine: Engine, everyone: bool, say: Say, only: str = "") -> tuple[int
         attached = sorted(_attached(runs, {run}) - in_use)  # a live run restores the containers that it is attached to
         started = 0
         gone, left = remove_run(engine, run)  # first the helper, which heals if it is still alive
+        # Only a run with attached containers, a table or a record can have left effects outside its own objects.
         if attached or run in tables or any(labels.get(ROLE) == docker_record.RECORD_ROLE for labels in runs.get(run, ())):
             started, undone, not_undone, notes = _undo(engine, run, attached)
             gone, left = gone + len(undone), left + not_undone
@@ -162,6 +163,7 @@ def _undo(engine: Engine, run: str, attached: Sequence[str]) -> tuple[int, list[
     Return the number of containers started, and messages about what was undone, what is left, and anything else of note.
     """
     image = find_helper_image(engine)
+    # Start the containers first: the agent needs their pids, and removing the run's data needs their services.
     restored = docker_record.restore_containers(engine, run, attached, image)
     inspector, pids, done, left = Inspector(engine), [], list[str](), restored.failed
     for name in attached:

@@ -76,6 +76,7 @@ class NodeContainers:
                 if node.name not in self.snapshots:
                     raise
                 snapshot = self.snapshots[node.name]._replace(running=False, paused=False, pid=0, detail=REMOVED)
+            # Keep the addresses that the container had when it was first seen running. A recreated container starts afresh.
             before = self.snapshots.get(node.name)
             known = before.came_from if before is not None and before.container == snapshot.container else ()
             snapshot = self.snapshots[node.name] = snapshot._replace(came_from=known or snapshot.homes)
@@ -114,6 +115,7 @@ class NodeContainers:
                 else:
                     if self._created is not None:
                         self._created.write_conf(node, self._service(node))
+                    # Let the previous output be written, then attach before the start so that no line is missed.
                     self._logs[node.name].wait_for_end(scale_limit(LAST_OUTPUT_TIMEOUT_S))
                     self._logs[node.name].follow(snapshot.container, snapshot.terminal)
                     self._engine.api.start(snapshot.container)
@@ -125,9 +127,8 @@ class NodeContainers:
     def start_all(self, nodes: Sequence[Node], labels: Mapping[str, str]) -> dict[str, Exception]:
         """Start these nodes, attached ones at their previous addresses. Return node -> error for those that do not start."""
         by_name = {node.name: node for node in nodes}
-        wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(
-            by_name, ()
-        )  # created ones have fixed addresses, and running ones keep theirs
+        # Only attached containers that are down need their addresses restored. Created ones have fixed addresses.
+        wanted: dict[str, Sequence[NetworkAddresses]] = dict.fromkeys(by_name, ())
         if self._created is None:
             wanted |= {node.name: snapshot.came_from for node in nodes if not (snapshot := self.inspect(node)).running}
         with self._engine.translate_errors("starting containers"):

@@ -33,6 +33,7 @@ def trace_backends(tables: Mapping[str, str], owners: Mapping[str, str], apart: 
         ports = parse_listening_ports(table)
         for local_port, remote in _read_connections(table):
             if (peer := owners.get(remote, "")) in calls:
+                # A connection on a listening port was opened by the peer. Any other was opened by this node.
                 caller, called = (peer, node) if local_port in ports else (node, peer)
                 calls[caller].add(called)
     reached = [node for node in tables if node not in apart]

@@ -30,7 +30,7 @@ RECORD_ROLE, CONTAINERS_LABEL, PORTS_LABEL = "record", f"{LABEL}.found", f"{LABE
 
 
 class RecordedContainer(NamedTuple):
-    """The state of a running container when the run attached."""
+    """The state of a running container when the run attached: its id (`ident`) and its addresses (`homes`)."""
 
     ident: str = ""
     homes: tuple[NetworkAddresses, ...] = ()

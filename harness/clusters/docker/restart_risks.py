@@ -113,13 +113,20 @@ def suggest_repair(name: str, shown: Inspected) -> str:
 
 
 def _find_initializer(inspected: Inspected) -> re.Match[str] | None:
-    """Find a step of the start command that needs an empty directory, is unguarded, and stops the server if it fails."""
+    """Find a step of the start command that needs an empty directory, is unguarded, and stops the server if it fails.
+
+    The groups of the match are the program, its arguments, and a following `&&`.
+    """
     script = " ".join([str(inspected.get("Path") or ""), *map(str, inspected.get("Args") or ())]).replace("\\\n", " ")
+    # Drop shell comments.
     script = re.sub(r"(?m)(^|\s)#.*$", "", script)
     found = INITIALIZER.search(script)
     if found is None:
         return None
     before, after = script[: found.start()], script[found.end() :]
+    # No risk if a test or a deletion precedes the step, if its failure is handled, or if the name is merely echoed or
+    # part of a path.
     if GUARD.search(before) or after.startswith("||") or re.search(r"(\becho\s[^;&\n]*|/docker-entrypoint-)$", before):
         return None
+    # Its failure stops the server if `&&` follows, if it is retried in a loop, or if the shell exits on errors.
     return found if found[3] or LOOP.search(before) or EXITS_ON_ERROR.search(before) else None

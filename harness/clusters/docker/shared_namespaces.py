@@ -1,8 +1,9 @@
 """Finds containers that share another container's network or pid namespace, so that a fault on one also affects the other.
 
-A sidecar has its host container's addresses and is partitioned with it. It loses its network when the host restarts, and it dies with the
-first process of a pid namespace that it joined. A fault's record must therefore name both containers. All running containers are inspected,
-because Docker's list shows only shared networks. They are identified by name, which survives recreation by compose.
+A container that joined a namespace, such as a sidecar, is called a guest here, and the container that it joined is its host. A guest has
+its host's addresses and is partitioned with it. It loses its network when the host restarts, and it dies with the first process of a pid
+namespace that it joined. A fault's record must therefore name both containers. All running containers are inspected, because Docker's list
+shows only shared networks. They are identified by name, which survives recreation by compose.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ class SharedNamespaces(NamedTuple):
     def groups(self, names: Collection[str]) -> list[list[str]]:
         """Group the named containers by the namespaces that they share, directly or indirectly. Omit groups of one."""
         found: list[set[str]] = []
+        # Connected components: each (guest, host) pair merges all groups that contain either of them.
         for pair in [*self.network.items(), *self.processes.items()]:
             touched = [group for group in found if group & set(pair)]
             found = [group for group in found if group not in touched] + [set(pair).union(*touched)]

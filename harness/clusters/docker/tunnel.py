@@ -146,6 +146,7 @@ def copy_both_ways(near: socket.socket, far: socket.socket) -> None:
         each.setblocking(False)
     open_ends = [near, far]
     while open_ends:
+        # TLS may hold decrypted bytes that select cannot see, so read those first.
         buffered = isinstance(far, ssl.SSLSocket) and far in open_ends and far.pending()
         for each in [far] if buffered else select.select(open_ends, [], [])[0]:
             try:

@@ -1,4 +1,4 @@
-"""Gives each Docker node its own disk: a loop device that a helper creates and Docker mounts when the container starts.
+"""Gives each Docker node its own disk: a loop device that a helper container creates and Docker mounts when the node's container starts.
 
 A simulated power failure needs a separate file system for each node. Only the node's volume changes, not its image. Docker's local volume
 driver mounts the block device and unmounts it after the container exits, so the journal is replayed at the next start. Like containers, the
@@ -19,10 +19,11 @@ from splitbrain.harness.clusters.docker.images import AGENT, helper_tag
 ROLE_DISKS = "disks"
 MOUNT_OPTIONS = "commit=300,noinit_itable"  # as nemeses/agent/disks/volumes.py mounts them
 DISKS_FOLDER = "/disks"
+# Container settings that allow the use of loop devices (major number 7) and /dev/loop-control (10:237).
 LOOP_DEVICE_ACCESS: dict[str, Any] = {
     "binds": ["/dev:/dev"],
     "device_cgroup_rules": ["b 7:* rmw", "c 10:237 rmw"],
-}  # loop devices and their control
+}
 UNAVAILABLE_WHEN_ATTACHED = {
     "works": False,
     "attached": True,

@@ -68,7 +68,7 @@ class EventWatcher:
         self._thread.start()
 
     def expect_exit(self, node: str, number: int = 1) -> None:
-        """Expect `number` more exits of the node; -1 withdraws one."""
+        """Add to the number of exits that are expected of the node; -1 withdraws one."""
         with self._lock:
             self._expected[node] += number
 
@@ -93,6 +93,7 @@ class EventWatcher:
 
     def _handle_event(self, event: Mapping[str, Any]) -> None:
         node = self._nodes.get(event.get("Actor", {}).get("Attributes", {}).get("name", ""))
+        # If the stream breaks, it is resumed just after this event.
         self._since = event.get("timeNano", 0) / 1e9 + 1e-6
         if node is None:
             return
@@ -117,6 +118,7 @@ class EventWatcher:
             if expected or node not in self._signalled:
                 self._on_exit(*told)
             else:
+                # This may be a `docker stop`. Report the exit only if no `stop` event cancels the timer.
                 self._held_back[node] = threading.Timer(scale_limit(STOP_EVENT_WAIT_S), self._on_exit, told)
                 self._held_back[node].start()
 
@@ -195,7 +197,7 @@ def find_secrets(env: Sequence[str], also: Sequence[str] = ()) -> list[str]:
 def read_last_line(engine: Engine, shown: Mapping[str, Any]) -> str:
     """Return a container's last line of output with secrets masked, or "" if its log driver keeps none.
 
-    `shown` is its `docker inspect` output.
+    The container is given by its `docker inspect` output.
     """
     try:
         text: str = engine.api.logs(shown["Id"], tail=5).decode(errors="replace")

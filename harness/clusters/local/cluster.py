@@ -60,10 +60,10 @@ class LocalCluster:
     """The `Cluster`, `Site` and `AgentHost` of one local run."""
 
     name: ClassVar[str] = "local"
-    keeps: ClassVar[bool] = True
+    keeps: ClassVar[bool] = True  # supports --keep
     holds: ClassVar[bool] = True  # the sandbox ends with the harness, so --keep must keep the command running
     lacks: ClassVar[Mapping[str, str]] = {"dns": "nodes of the local cluster have no name server to break"}
-    _why_relay: ClassVar[str] = "not asked yet"
+    _why_relay: ClassVar[str] = "not asked yet"  # why relay mode is used; "" once `enclose` has found namespaces usable
 
     def __init__(self, spec: ClusterSpec) -> None:
         self.spec, self.nodes, self.options, self.run_id = spec, spec.nodes, spec.options, spec.run_id
@@ -89,7 +89,7 @@ class LocalCluster:
 
     @classmethod
     def enclose(cls, main: Callable[[], int]) -> int:
-        """Run `main` inside the sandbox, or in this process in relay mode if namespaces are forbidden."""
+        """Run `main` inside the sandbox. If namespaces are forbidden, run it in this process, in relay mode."""
         os.environ[OWNER_ENV_VAR] = process_identity(os.getpid())
         LocalCluster._why_relay = ""
         if os.environ.get(MODE_ENV_VAR) == RELAY:
@@ -349,6 +349,7 @@ class LocalCluster:
 
     async def down(self, keep: bool = False) -> None:
         """Kill all nodes and the agent, and remove their data. A second call does nothing."""
+        # The agent goes first, since it needs the nodes' namespaces to undo its faults.
         await self.plane.close()
         with contextlib.suppress(TimeoutError):
             await self.kill(list(self.running))
@@ -358,6 +359,7 @@ class LocalCluster:
             await self.relays.close()
         if self.network is not None:
             await self.network.close()
+        # Unmount the namespace files and the disks (2 is MNT_DETACH), since mount points cannot be deleted.
         if self.mode == NAMESPACES and (self.root / "net").is_dir():
             for node in self.nodes:
                 with contextlib.suppress(OSError):
@@ -367,6 +369,7 @@ class LocalCluster:
         for node in self.nodes if self._devices else ():
             with contextlib.suppress(OSError):
                 sandbox.call_libc("umount2", os.fsencode(self._disk(node)), 2)
+        # Once unmounted, a loop device is freed when its last descriptor closes.
         while self._device_fds:
             os.close(self._device_fds.pop())
         shutil.rmtree(self.root, ignore_errors=True)

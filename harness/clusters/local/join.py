@@ -19,6 +19,7 @@ def join_run_network(run_id: str) -> str:
     if not found:
         return "none of its nodes is running: nodes of the local cluster end with their run"
     try:
+        # The user namespace comes first, because it grants the privilege to enter the network namespace.
         for kind, flag in (("user", CLONE_NEWUSER), ("net", CLONE_NEWNET)):
             if os.readlink(f"/proc/{found}/ns/{kind}") != os.readlink(f"/proc/self/ns/{kind}"):
                 with open(f"/proc/{found}/ns/{kind}") as file:

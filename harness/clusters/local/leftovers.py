@@ -24,6 +24,7 @@ def process_identity(pid: int) -> str:
     """Return "pid:start time", which identifies a process, or "" if it does not exist."""
     try:
         with open(f"/proc/{pid}/stat", "rb") as file:
+            # The start time is field 22 of /proc/PID/stat, which is index 19 after the program's name.
             return f"{pid}:{file.read().rpartition(b')')[2].split()[19].decode()}"
     except OSError:
         return ""
@@ -100,6 +101,7 @@ def _agents() -> Iterator[tuple[float, str]]:
                 continue
             ticks = int(process_identity(int(name)).partition(":")[2] or 0)
             words = command.decode(errors="replace").split("\0")
+            # An agent's command line names its run as `of RUN`.
             run = words[words.index("of") + 1] if "of" in words[:-1] else ""
             yield booted + ticks / os.sysconf("SC_CLK_TCK"), run
 

@@ -32,9 +32,11 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
     from pyroute2 import IPRoute
 
     own_namespace = os.open("/proc/self/ns/net", os.O_RDONLY)
+    # The namespace files live on a private tmpfs, so they disappear with the sandbox.
     call_libc("mount", b"tmpfs", os.fsencode(folder), b"tmpfs", 0, b"size=64k")
     prefix = ipaddress.ip_network(network).prefixlen
     with IPRoute() as outer:
+        # Bring up loopback (always interface 1), then the bridge. Its address (.1) lets the harness reach the nodes.
         outer.link("set", index=1, state="up")
         outer.link("add", ifname=bridge, kind="bridge", br_mcast_snooping=0)
         bridge_index = outer.link_lookup(ifname=bridge)[0]
@@ -48,9 +50,11 @@ def make_network(folder: Path, bridge: str, network: str, nodes: list[str]) -> N
             call_libc("mount", b"/proc/self/ns/net", os.fsencode(namespace_file), None, MS_BIND, None)
             call_libc("setns", own_namespace, CLONE_NEWNET)
             node_namespace = os.open(namespace_file, os.O_RDONLY)
+            # Connect the node with a veth pair: sb-NODE is on the bridge, and eth0 is in the node's namespace.
             outer.link("add", ifname=f"sb-{node}", kind="veth", peer={"ifname": "eth0", "net_ns_fd": node_namespace})
             port = outer.link_lookup(ifname=f"sb-{node}")[0]
             outer.link("set", index=port, master=bridge_index, state="up")
+            # A netlink socket acts on the namespace in which it was opened, so enter the node's to configure its end.
             call_libc("setns", node_namespace, CLONE_NEWNET)
             Path("/proc/sys/net/ipv6/conf/all/disable_ipv6").write_text("1")  # leave only the address that partitions block
             with IPRoute() as inner:

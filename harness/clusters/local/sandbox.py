@@ -59,6 +59,7 @@ def run_in_sandbox(main: Callable[[], int]) -> int:
 
     Raise NamespacesForbidden if the namespaces cannot be created. This forks, so call it before starting any event loop or thread.
     """
+    # Flush before forking, or buffered output would be printed by the children too.
     sys.stdout.flush()
     sys.stderr.flush()
     error_reader, error_writer = os.pipe()
@@ -139,6 +140,7 @@ def _init_main(main: Callable[[], int], error_writer: int, ready_reader: int) ->
             os._exit(255)
         call_libc("mount", b"none", b"/", None, MS_REC | MS_SLAVE, None)  # our mounts stay inside; unmounts outside also apply here
         _unmount_foreign_disks()
+        # The inherited /proc shows the pids outside. A new one shows those of this pid namespace.
         call_libc("mount", b"proc", b"/proc", b"proc", 0, None)
         run = os.fork()
         if run == 0:
@@ -147,6 +149,7 @@ def _init_main(main: Callable[[], int], error_writer: int, ready_reader: int) ->
         os.close(error_writer)
         _pass_signals_to(run)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
+        # Orphans in the sandbox become children of init, so waiting for any child reaps them.
         while True:
             pid, status = os.wait()
             if pid == run:
@@ -160,6 +163,7 @@ def _unmount_foreign_disks() -> None:
     """Unmount this namespace's copies of other runs' node disks, which would keep those runs from remounting after a power fault."""
     with open("/proc/self/mountinfo") as file:
         rows = [line.split() for line in file]
+    # Later mounts first, since they may lie on top of earlier ones. Column 2 is the device, and column 4 the mount point.
     for row in reversed(rows):
         if row[2].startswith(LOOP_MAJOR):
             with contextlib.suppress(OSError):  # no permission: then the unmount outside also applies here
@@ -174,6 +178,7 @@ def _run_main(main: Callable[[], int]) -> NoReturn:
     code = 255
     try:
         for number in FORWARDED_SIGNALS:
+            # SIGTERM too raises KeyboardInterrupt, so both signals end the run in the same way.
             signal.signal(number, signal.default_int_handler)
         signal.pthread_sigmask(signal.SIG_UNBLOCK, FORWARDED_SIGNALS)
         call_libc("prctl", PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)

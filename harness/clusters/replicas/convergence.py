@@ -61,7 +61,19 @@ class EntryDrop(msgspec.Struct):
 
 
 class ConvergenceResult(msgspec.Struct):
-    """The content of the event `convergence` and of the same block in results.json. docs/results.md describes the fields."""
+    """The content of the event `convergence` and of the same block in results.json (see docs/results.md).
+
+    An entry is a key, or one element of a key's list.
+
+    keys        the number of keys in the last comparison
+    worst       the largest number of entries that differed at one time
+    still       the number of entries that differ at the end; `still_keys` is the number of their keys
+    examples    some of those final differences
+    silent      node -> why it was missing from the last comparison
+    course      (time, number of differing entries) over the run
+    held        node -> (time, number of its entries) over the run
+    shrank      the largest drops in a node's number of entries
+    """
 
     keys: int = 0
     worst: int = 0
@@ -106,8 +118,8 @@ class Convergence:
         self.healed_event = asyncio.Event()
         self.unrepaired: set[Entry] = set()  # entries that differed after this heal and have not been equal since
         self.compared = 0  # comparisons since this heal in which all nodes answered
-        self.looks = 0
-        self.apart: list[Difference] = []  # in the last comparison
+        self.looks = 0  # comparisons in the whole run
+        self.apart: list[Difference] = []  # the differences in the last comparison
         self.still_s = 0.0  # time between the first and the last comparison with exactly these differences
         self.waited_for = False  # whether final reads wait for the replicas
         self._changed_s = 0.0
@@ -118,6 +130,7 @@ class Convergence:
             self.active_faults[op.index] = op.process
             return
         value = op.value if isinstance(op.value, dict) else {}
+        # A completed heal ends the fault that its `of` names, or all faults.
         if op.f == "heal" and op.type != INVOKE:
             ended = [index for index in self.active_faults if value.get("of") in (index, "all")]
         elif op.f != "heal" and (op.type == FAIL or op.f == "restart" or value.get("over")):  # faults without lasting effect
@@ -127,6 +140,7 @@ class Convergence:
         for index in ended:
             del self.active_faults[index]
         self.had_fault |= bool(ended) and (op.f == "heal" or op.type != FAIL)  # a refused fault had no effect
+        # The last active fault has ended, so a new period without faults begins.
         if self.had_fault and not self.active_faults:
             self.heal, self.compared, self.had_fault = Heal(round(self.now() / 1e9, 2)), 0, False
             self.result.heals.append(self.heal)
@@ -194,6 +208,8 @@ class Convergence:
         """Mark entries that are now equal as repaired. Skip comparisons with an unresponsive node, since it may hold anything."""
         if snapshot.silent:
             return
+        # The first comparison after the heal gives the candidates. Later ones only remove some, so new differences caused
+        # by the load do not count.
         if self.compared:
             self.unrepaired &= entries
             heal.apart = max(heal.apart, len(self.unrepaired))

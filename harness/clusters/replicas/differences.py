@@ -152,6 +152,7 @@ async def _run_in_daemon_thread(work: Callable[[], T]) -> T:
 def find_differences(dumps: Mapping[str, Dump], target: Target, nodes: Sequence[Node]) -> list[Difference]:
     """Return the keys that differ between the dumps, sorted. `nodes` lists all nodes of the cluster, whether or not they answered."""
     found = []
+    # Compare each key among the nodes that should hold it. An empty list counts as null, like a missing key.
     for key in sorted(set().union(*dumps.values()) - _find_equal_keys([*dumps.values()])):
         holders = target.holders(key, nodes)
         values = {node: held.get(key) for node, held in dumps.items() if (key in held if holders is None else node in holders)}
@@ -173,6 +174,8 @@ def _build_difference(key: str, values: dict[str, Any]) -> Difference:
     lists = {node: value or [] for node, value in values.items()}
     kinds = set().union(*(map(type, value) for value in lists.values()))
     named = list if len(kinds) == 1 and kinds <= SCALAR_TYPES else partial(map, _canonical_json)  # comparing large sets must be fast
+    # Index each list by its elements' identities (the element or its JSON). A node lacks those of the union that it does
+    # not have.
     elements = {node: dict(zip(named(value), value, strict=True)) for node, value in lists.items()}
     all_elements = {name: element for held in elements.values() for name, element in held.items()}
     lacks = {node: [all_elements[name] for name in filterfalse(held.__contains__, all_elements)] for node, held in elements.items()}

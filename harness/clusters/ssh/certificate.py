@@ -19,7 +19,11 @@ _KEY_FIELD_COUNTS = {"ssh-ed25519": 1, "ssh-rsa": 2}  # fields in the public key
 
 
 class Certificate(NamedTuple):
-    """The fields of a certificate."""
+    """The fields of a certificate.
+
+    `kind` is its type (host or user), `principals` are the names for which it is valid, `critical` holds its critical options, and `signed`
+    is the part of it that `signature` covers.
+    """
 
     kind: int
     principals: Sequence[str]

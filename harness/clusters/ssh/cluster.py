@@ -268,6 +268,7 @@ class SshCluster:
         if self._ended:
             return
         self._ended = True
+        # The agents heal first, while the services and the run's directories still exist.
         await self.plane.close()
         for forward in self._forwards.values():
             forward.close()

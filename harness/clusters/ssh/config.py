@@ -51,15 +51,15 @@ class Settings(NamedTuple):
     jump: str  # ProxyJump, or --ssh-jump; "" without
     command: str  # ProxyCommand
     pass_socket: bool  # ProxyUseFdpass
-    family: int
-    bind: str
+    family: int  # AddressFamily, as a socket constant
+    bind: str  # BindAddress
     connect_s: float  # 0: not set in the user's config
     alias: str  # HostKeyAlias
     record: Path | None  # the known_hosts file for new keys
     known: Sequence[Path]  # all known_hosts files
-    known_command: str
-    revoked: Sequence[Path]
-    strict: str  # yes, ask, accept-new, no
+    known_command: str  # KnownHostsCommand
+    revoked: Sequence[Path]  # RevokedHostKeys
+    strict: str  # StrictHostKeyChecking: yes, ask, accept-new or no
     localhost_trusted: bool
     host_algorithms: Sequence[str]  # empty: all
     ca_algorithms: Sequence[str]
@@ -67,7 +67,7 @@ class Settings(NamedTuple):
     certificates: Sequence[Path]
     keys_only: bool  # of the ssh agent's keys, use only those listed in `keys`
     agent: str  # the ssh agent's socket; "" for none
-    methods: Sequence[str]
+    methods: Sequence[str]  # the authentication methods, in order of preference
     unread: str  # a remark on config that was skipped because the ssh program is missing
 
 
@@ -282,7 +282,7 @@ class _Reader:
         return str(self._path(named))
 
     def _expanded(self, text: str, variables: bool = True) -> str:
-        """Expand ssh's tokens, and environment variables in texts that no shell reads."""
+        """Expand ssh's tokens, such as %h. With `variables`, also expand ${NAME}; commands leave that to their shell."""
 
         def one(found: re.Match[str]) -> str:
             if found[1]:
@@ -309,6 +309,7 @@ class _Reader:
         words = self._options.get(name, [default])[0].split()
         paths: list[Path] = []
         while words:
+            # Prefer the longest run of words that names an existing file.
             best = next((n for n in range(len(words), 1, -1) if os.path.isfile(self._path(" ".join(words[:n])))), 0)
             if not best:
                 best = next((n for n in range(1, len(words)) if words[n][0] in '/~%$"' or os.path.exists(self._path(words[0]))), len(words))

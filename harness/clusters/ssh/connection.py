@@ -90,6 +90,7 @@ class Connection:
         return via.name == self.host.name and (via.port or self.port) == self.port
 
     def _open_via_jump(self, jump: str) -> Any:
+        # For the chain "a,b,c", connect to c, which is in turn reached through "a,b".
         first, _, last = jump.rpartition(",")
         via = _parse_jump_host(last)
         own = self._ssh
@@ -122,6 +123,7 @@ class Connection:
             self.transport.auth_timeout = AUTH_TIMEOUT_S
             self.transport.start_client()  # has two timeouts: for the first line, and for the key exchange
             trusted = keys.check(ssh_known.presented_key(self.transport.get_remote_server_key()), self._is_local())
+            # A host whose key is not trusted gets no password. The password is still used locally, as the passphrase of keys.
             Login(self.transport, self._settings, password if trusted else None, password).run()
             self.transport.set_keepalive(KEEPALIVE_S)
         except LoginFailed as error:

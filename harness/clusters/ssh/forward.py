@@ -45,6 +45,7 @@ class PortForward:
             try:
                 channel = self._transport.open_channel("direct-tcpip", self._to, client.getpeername()[:2], timeout=CONNECT_TIMEOUT_S)
             except SSH_ERRORS:
+                # A linger time of zero makes the close send an RST.
                 client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
                 return
             with contextlib.closing(channel):

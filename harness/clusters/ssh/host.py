@@ -43,9 +43,9 @@ class NodeHost:
     ) -> None:
         self.host, self.directory = host, run_directory(run_id)
         self._ssh, self._on_exit, self._on_lost = ssh, on_exit, on_lost
-        self.error_class: type[SplitbrainError] = SetupError
-        self.address, self.addresses = "", [""]
-        self.lost = ""
+        self.error_class: type[SplitbrainError] = SetupError  # the cluster changes this to LostError once the run has started
+        self.address, self.addresses = "", [""]  # the address for peers, and all addresses of the host
+        self.lost = ""  # why the connection was lost; "" while it is not
         self._closing = False
         self._has_directory = False
         self._request_ids = itertools.count(1)
@@ -179,6 +179,7 @@ class NodeHost:
             return ""
         self._closing = True
         left = ""
+        # `open` may have failed at any step, so undo only what exists, in reverse order.
         if hasattr(self, "_channel"):
             with contextlib.suppress(*SSH_ERRORS):
                 self._channel.shutdown_write()  # the supervisor exits when its stdin closes
@@ -242,6 +243,8 @@ class NodeHost:
 
     def _handle_disconnect(self, why: str) -> None:
         message = "; ".join([why, *self._stderr_lines])
+        # A disconnect during `close` is expected, and is not a loss. In both cases, fail the requests that are still
+        # waiting.
         ending, self.lost = self._closing, self.lost if self._closing else message
         for answer in [self._ready, *self._waiting.values()]:
             if not answer.done():

@@ -67,9 +67,9 @@ def parse_hosts(texts: Sequence[str]) -> list[Host]:
 
 
 def read_password(text: str) -> str | None:
-    """Return the password that `env:NAME` refers to, or None if there is no text.
+    """Return the password that `env:NAME` refers to, or None for an empty string.
 
-    Raise UsageError if the variable is not set, or if the text is the password itself, which would be stored with the run.
+    Raise UsageError if the variable is not set, or if the user gave the password itself, which would be stored with the run.
     """
     if not text:
         return None

@@ -87,7 +87,7 @@ class _IdentityFile:
     def __init__(self, path: Path, passphrase: str | None) -> None:
         self.path, self._passphrase = path, passphrase
         self._key: Any = None
-        self.locked = ""
+        self.locked = ""  # why the key cannot be used, if so
         self.public: PublicKey | None = None
         self.public = self._public()
 
@@ -132,9 +132,11 @@ def login_keys(settings: Settings, agent: SshAgent, passphrase: str | None, lock
             return lambda: agent_keys[public]
         return next((file.private for file in files if file.public == public), _missing_private_key)
 
+    # First come the certificates that CertificateFile names.
     for path in settings.certificates:
         if (public := read_public(path)) is not None and public.key_type.endswith(CERTIFICATE_SUFFIX):
             yield LoginKey(str(path), public, signer(certified_key(public)))
+    # Collect the configured keys. Without CertificateFile, a key's certificate is looked for next to it.
     configured = {}
     for file in files:
         locked.extend([file.locked] if file.locked else [])
@@ -147,6 +149,7 @@ def login_keys(settings: Settings, agent: SshAgent, passphrase: str | None, lock
             and public.key_type.endswith(CERTIFICATE_SUFFIX)
         ):
             configured[public] = LoginKey(str(certificate_path), public, signer(certified_key(public)))
+    # Then come the configured keys that the agent has, the agent's other keys, and the keys that exist only as files.
     yield from (configured[public] for public in agent_keys if public in configured)
     if not settings.keys_only:
         yield from (LoginKey(AGENT_KEY_LABEL, public, signer(public)) for public in agent_keys if public not in configured)
@@ -190,6 +193,7 @@ def read_public(path: Path) -> PublicKey | None:
     for line in text.splitlines():
         words = line.split()
         with contextlib.suppress(ValueError):
+            # A key's bytes begin with its type, after a 4-byte length. That type must equal the line's first word.
             if len(words) > 1 and (blob := base64.b64decode(words[1], validate=True))[4 : 4 + int.from_bytes(blob[:4])] == words[0]:
                 return PublicKey(words[0].decode(), blob)
     return None

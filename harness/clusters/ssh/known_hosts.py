@@ -65,7 +65,7 @@ class HostKeys:
         self._host = settings.alias or settings.hostname.lower()
         self.name = self._host if settings.alias or settings.port == 22 else f"[{self._host}]:{settings.port}"
         self._known = list(self._lines(self.name))
-        self._portless = list(self._lines(self._host)) if self.name != self._host else []
+        self._portless = list(self._lines(self._host)) if self.name != self._host else []  # entries for the name without its port
         self.note = ""  # a remark for the user about the decision
 
     def algorithms(self) -> list[str]:
@@ -92,16 +92,19 @@ class HostKeys:
         """
         if local and self._settings.localhost_trusted and not self._settings.alias:
             return True
+        # Revocation is checked before any entry that would accept the key.
         if why := self._revoked(seen):
             raise SetupError(
                 f"the host key of {self.name} ({fingerprint(seen.key)}) is revoked: {why}", NOTHING_SENT, "do not trust that host"
             )
         certificate_note = ""
+        # Accept a valid certificate (the problem is "", not None) or a recorded key.
         for lines in (self._known, self._portless):
             problem = self._certificate_problem(seen, lines)
             if problem == "" or any(line.key == seen.key for line in lines if not line.mark):
                 return True
             certificate_note = certificate_note or (f"; it has a certificate, but {problem}" if problem else "")
+        # Other keys on record mean that the key has changed. Without any, the host is new.
         if others := [line for line in self._known if not line.mark]:
             return self._handle_changed_key(seen, others, certificate_note)
         if self._strict in ("yes", "ask"):
@@ -216,6 +219,7 @@ def parse_known_hosts(text: str, name: str, file: str) -> Iterator[KnownHostsEnt
             key = base64.b64decode(words[2], validate=True)
         except (binascii.Error, ValueError):
             continue
+        # A key's bytes begin with its type, after a 4-byte length. That type must equal the one on the line.
         if key[4 : 4 + int.from_bytes(key[:4])] == words[1].encode():
             yield KnownHostsEntry(mark, words[1], key, f"{file} line {number}")
 
@@ -231,6 +235,7 @@ def matches_host_field(names: str, name: str) -> bool:
 
 
 def _matches_hashed(names: str, name: str) -> bool:
+    # The format is |1|salt|HMAC-SHA1 of the name, both in base64.
     parts = names.split("|")
     if len(parts) != 4 or parts[1] != "1":
         return False

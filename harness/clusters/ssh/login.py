@@ -65,6 +65,7 @@ class _Handler(AuthOnlyHandler):  # type: ignore[misc]
         algorithm = self._finalize_pubkey_algorithm(kind)
 
         def finish(request: Any) -> None:
+            # False means "no signature follows": the request only asks about the key.
             request.add_boolean(False)
             request.add_string(algorithm)
             request.add_string(blob)
@@ -110,12 +111,14 @@ class Login:
     def run(self) -> None:
         """Log in. Raise LoginFailed if the host refuses; paramiko's exceptions propagate."""
         try:
+            # Trying the method "none" makes the host list the methods that it accepts.
             allowed = self._transport.auth_none(self._settings.user)
         except paramiko.BadAuthenticationType as error:
             allowed = error.allowed_types
         try:
             if allowed:
                 self._handler = self._transport.auth_handler = _Handler(self._transport)
+            # A host may require several methods in a row, such as a key and then a password.
             while allowed:
                 allowed = self._next(allowed)
         finally:

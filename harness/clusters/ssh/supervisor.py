@@ -48,15 +48,18 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Supervisor:
-    """Supervises one node's service. A command `X` is handled by the method `do_X`."""
+    """Supervises one node's service. `root` is the run's directory, and `user` is the ssh user.
+
+    A command `X` is handled by the method `do_X`, which gets the whole JSON request. Only `exec` is handled in a thread of its own.
+    """
 
     def __init__(self, root: str, user: str) -> None:
         self.root, self.user = root, user
         self.service: subprocess.Popen[bytes] | None = None
-        self.code: int | None = None
-        self.expected = False
+        self.code: int | None = None  # of the latest start; None until its exit is noticed
+        self.expected = False  # whether the harness asked for the exit
         self.commands: dict[str, subprocess.Popen[bytes]] = {}  # started by `exec`; not part of the service
-        self.forking = threading.Lock()
+        self.forking = threading.Lock()  # keeps scans for the service's processes from overlapping the start of a command
         self.disk = ""  # mount point of the node's file system
         self.device_fds: list[int] = []  # open loop devices; each is freed when it is neither mounted nor open
         self.partial_line = b""
@@ -69,6 +72,7 @@ class Supervisor:
         while True:
             pipe = self._pipe()
             waiting: list[Any] = [0, *([pipe] if pipe is not None else [])]
+            # Wait for a command (descriptor 0) or for output. The timeout ensures that the service's exit is noticed.
             ready = select.select(waiting, [], [], POLL_INTERVAL_S)[0]
             if pipe is not None and pipe in ready:
                 self._read(pipe)
@@ -99,7 +103,11 @@ class Supervisor:
             self.send({"id": request["id"], "error": str(error), "missing": isinstance(error, FileNotFoundError)})
 
     def do_start(self, ask: Request) -> dict[str, Any]:
-        """Start the service unless it runs."""
+        """Start the service unless it runs.
+
+        The request has `argv`, `env`, `user` ("" for the ssh user), the folders `data` and `conf`, and `files` (name -> text, put in
+        `conf`).
+        """
         if self.service is not None and self.code is None:
             return {"started": False}
         self._kill_processes()  # remaining processes of the last start
@@ -149,6 +157,7 @@ class Supervisor:
         self.expected = True
         self.service.send_signal(signal.SIGTERM)
         deadline = time.monotonic() + ask["limit_s"]
+        # Keep reading the output, or a service that logs while it shuts down could block on a full pipe.
         while self.code is None and time.monotonic() < deadline:
             pipe = self._pipe()
             if pipe is not None and select.select([pipe], [], [], 0.01)[0]:
@@ -220,6 +229,7 @@ class Supervisor:
         os.chown(path, owner.pw_uid, owner.pw_gid)
 
     def _exec(self, request: Request) -> None:
+        """Run a one-off command and send its result. The request has `argv`, `env`, `cwd`, `timeout_s`, and a `name` for `end_exec`."""
         owner, name = pwd.getpwnam(self.user), request.get("name") or str(request["id"])
         base_env = {"PATH": PATH, "HOME": owner.pw_dir, "USER": owner.pw_name, "LOGNAME": owner.pw_name}
         try:
@@ -275,6 +285,7 @@ class Supervisor:
 
     def _descendants(self) -> list[int]:
         """Walk /proc for the live descendants, reaping adopted zombies on the way."""
+        # Build the process tree. In /proc/PID/stat, the state and the parent follow the program's name.
         children: dict[int, list[int]] = {}
         states: dict[int, bytes] = {}
         for name in os.listdir("/proc"):
@@ -288,17 +299,20 @@ class Supervisor:
                 states[int(name)] = fields[0]
         found: list[int] = []
         commands = {command.pid for command in list(self.commands.values())}
+        # Walk down from the supervisor, skipping the subtrees of `exec` commands.
         pending = [pid for pid in children.get(os.getpid(), ()) if pid not in commands]
         while pending:
             pid = pending.pop()
             if states[pid] not in (b"Z", b"X"):
                 found.append(pid)
             elif pid in children.get(os.getpid(), ()) and (self.service is None or pid != self.service.pid):
+                # An adopted zombie (state Z or X). The service itself is left to Popen, which needs its exit code.
                 _reap(pid)
             pending += children.get(pid, ())
         return sorted(found)
 
     def _kill_processes(self) -> None:
+        """Send SIGKILL to the node's processes until a scan finds none, since they may fork in between. Raise OSError on a timeout."""
         deadline = time.monotonic() + KILL_LIMIT_S
         while pids := self._node_processes() or self._node_processes():  # one scan can miss a child whose parent is just exiting
             for pid in pids:
@@ -336,10 +350,12 @@ class Supervisor:
             self._kill_processes()
         except (OSError, subprocess.SubprocessError) as error:
             print(f"the keeper: {error}", file=sys.stderr)
+        # With the processes gone, nothing holds the disk. Closing the descriptors then frees its loop device.
         if self.disk:
             _libc.umount2(os.fsencode(self.disk), MNT_DETACH)
         while self.device_fds:
             os.close(self.device_fds.pop())
+        # This runs as root, so delete only a real directory that is named like a run's.
         if RUN_DIRECTORY.fullmatch(self.root) and not os.path.islink(self.root):
             shutil.rmtree(self.root, ignore_errors=True)
 
@@ -396,6 +412,7 @@ def host_addresses() -> list[str]:
         with open("/proc/net/fib_trie") as file:
             for line in file:
                 words = line.split()
+                # The trie lists an address on one line, and its routes on the next ones. "/32 host LOCAL" marks the host's own.
                 if words[:1] == ["|--"]:
                     last = words[1]
                 elif words == ["/32", "host", "LOCAL"] and not last.startswith("127."):
@@ -423,6 +440,7 @@ def _raise_terminated(*_: object) -> None:
 
 def main(root: str, user: str) -> int:
     """Control one node's service until stdin closes."""
+    # A lost connection must not kill the supervisor before it has cleaned up. It notices the EOF on stdin instead.
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGPIPE):
         signal.signal(number, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, _raise_terminated)

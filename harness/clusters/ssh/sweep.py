@@ -39,6 +39,7 @@ def processes_by_run() -> dict[str, dict[str, list[int]]]:
 
 
 def _runs_of_process(pid: int) -> list[tuple[str, str]]:
+    """Return (run id, "agents" or "services") for each run that a live process belongs to."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             run_ids = [
@@ -51,6 +52,7 @@ def _runs_of_process(pid: int) -> list[tuple[str, str]]:
                 return []
     except OSError:
         return []
+    # Agents and supervisors (copied as keeper.py) have the run's directory in their command line.
     ours = [re.fullmatch(rf"{RUNS_FOLDER}/splitbrain-([a-z0-9]+)/(?:agent\.zip|keeper\.py)", word) for word in words]
     agents = [(match[1], "agents") for match in ours if match]
     return agents or [(mark, "services") for mark in run_ids if re.fullmatch(r"[a-z0-9]+", mark)]
@@ -110,6 +112,7 @@ def sweep(run: str, found: dict[str, list[int]], archive: str) -> tuple[list[str
         removed, left = removed + answer["removed"], left + answer["left"]
     except ValueError:
         left.append(f"the agent could not check for its faults: {done.stderr.strip()[-200:]}")
+    # The directory goes last, when no process or fault uses it any more.
     directory = f"{RUNS_FOLDER}/splitbrain-{run}"
     if os.path.isdir(directory) and not os.path.islink(directory):
         shutil.rmtree(directory, ignore_errors=True)

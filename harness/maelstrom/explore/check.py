@@ -1,4 +1,4 @@
-"""Checks one explored order for protocol violations, and with the workload's checkers.
+"""Checks one explored order (a simulated execution, see `order.py`) for protocol violations, and with the workload's checkers.
 
 The checkers run in this process, because producing a full verdict takes longer than playing an order. Nodes that gossip on timers get real
 time to converge before data counts as lost.
@@ -26,17 +26,19 @@ class Finding(NamedTuple):
 
 
 def check_order(world: Simulation, played: Execution) -> Finding | None:
-    """Return the first protocol violation or anomaly of a played order, or None. Set `world.undecided` if a checker gives up."""
+    """Return the first protocol violation or anomaly of an execution, or None. If a checker gives up, set the simulation's `undecided`."""
     world.undecided = ""
     if played.says:
         _, kind, says = played.says[0]
         return Finding(kind, says)
     context = CheckContext(expected=world.workload.context.consistency, nodes=world.names, phases=played.phases)
     for spec in world.workload.judges():
+        # Checkers that only inform cannot produce a finding.
         if not spec.informs:
             verdict = check_and_verify(find("checkers", spec.name)(**spec.options), History(played.ops), context)
             if verdict.valid is False:
                 return Finding(verdict.anomalies[0].type, verdict.anomalies[0].message) if verdict.anomalies else Finding("invalid", "")
+            # Record why the verdict is unknown, but do not overwrite the news that a witness was rejected.
             if verdict.valid is not True and REJECTED not in world.undecided:
                 world.undecided = verdict.reason or f"{spec.name} gave no verdict"
     return None

@@ -27,6 +27,7 @@ def main() -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # children are reaped automatically
     server = socket.socket(fileno=os.dup(0))
     while True:
+        # The 12 bytes of ancillary data are the three file descriptors.
         request, extra, _, _ = server.recvmsg(1 << 16, socket.CMSG_SPACE(12))
         if not request:
             return

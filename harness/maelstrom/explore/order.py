@@ -1,7 +1,8 @@
-"""Defines one message order: how long each message takes, and which messages are lost.
+"""Defines an order: the parameters of one simulated execution, which decide how long each message takes and which messages are lost.
 
 An order must be reproducible from its seed, and change little when operations or losses are removed. So each message gets its own random
-generator, seeded by the order's seed and the message's name, instead of drawing from a shared stream.
+generator instead of drawing from a shared stream. That generator is seeded by the order's seed and the message's name, a string made of its
+sender, receiver and body (`name_message`).
 """
 
 from __future__ import annotations
@@ -58,12 +59,15 @@ class DeliveryPolicy:
         self.order, self.calm = order, frozenset(order.calm)
         self.is_reliable = False  # once set, all further messages arrive with the mean latency
         self._occurrences: dict[str, int] = {}
+        # The second argument selects an independent stream: 1 for the partition, 2 and up for messages, negative ones for
+        # gaps.
         rng = Dice(order.seed, 1)
         duration = order.operations * GAP_MS * MS
         begins = rng.random() * duration
         self.partition_span = (
             (int(begins), int(begins + rng.random() * duration)) if order.loss and rng.random() < PARTITION_SHARE else (0, 0)
         )
+        # One side of the partition has between one node and all but one.
         self.side = frozenset(rng.shuffled(nodes)[: 1 + rng.below(max(1, len(nodes) - 1))])
 
     def name_message(self, src: str, dest: str, body: Any) -> str:
@@ -79,10 +83,12 @@ class DeliveryPolicy:
         if name in self.calm or self.is_reliable:
             return now + int(LATENCY_MS * MS), ""
         rng = Dice(self.order.seed, zlib.crc32(name.encode()) + 2)
+        # Uniform between 0.1 and 1.9 times the mean latency, and much longer for a slow message.
         latency = LATENCY_MS * MS * (0.1 + 1.8 * rng.random()) * (SLOW_FACTOR if rng.random() < SLOW_SHARE else 1.0)
         due = now + int(latency)
         if not between_nodes or not self.order.loss:
             return due, ""
+        # The partition drops a message that would cross it at its arrival time.
         if self.partition_span[0] <= due < self.partition_span[1] and (src in self.side) != (dest in self.side):
             return due, "cut"
         return due, "bad link" if rng.random() < self.order.loss else ""

@@ -107,6 +107,7 @@ class Program:
 
     def _is_idle(self) -> bool:
         """Return whether the program has read all its input and all its threads are sleeping."""
+        # FIONREAD gives the number of bytes that are still in the pipe.
         waiting = fcntl.ioctl(self._stdin_fd, termios.FIONREAD, b"\0\0\0\0")
         if struct.unpack("i", waiting)[0]:
             return False
@@ -164,6 +165,7 @@ def wait_for_any(programs: Sequence[Program], limit_s: float) -> bool:
 def _read_thread_state(pid: int, thread: str) -> bytes:
     with open(f"/proc/{pid}/task/{thread}/stat", "rb") as file:
         text = file.read(256)
+    # The state letter follows the program's name, which is in parentheses and may itself contain some.
     at = text.rindex(b") ") + 2
     return text[at : at + 1]
 
@@ -173,9 +175,12 @@ def _has_timed_wait(pid: int, thread: str) -> bool:
     assert TIMED_SYSCALLS is not None
     with open(f"/proc/{pid}/task/{thread}/syscall", "rb") as file:
         fields = file.read().split()
+    # The file holds the system call's number and then its arguments in hex, or the word "running".
     known = TIMED_SYSCALLS.get(int(fields[0])) if fields[0].lstrip(b"-").isdigit() else None
     if known is None:
         return False
     at, for_ever = known
     value = int(fields[1 + at], 16)
+    # A timeout is either a C int, where -1 means none and only the low 32 bits count, or a pointer, where NULL means
+    # none.
     return (value & 0xFFFFFFFF) != (for_ever & 0xFFFFFFFF) if for_ever else value != 0

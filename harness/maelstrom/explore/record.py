@@ -1,4 +1,4 @@
-"""Stores one explored order as an ordinary run folder, with simulated timestamps.
+"""Stores one explored order (a simulated execution, see `order.py`) as an ordinary run folder, with simulated timestamps.
 
 `show`, `explain`, `open` and `check` then read it like any other run. The order is encoded in the target's option `replay`, so `run` can
 repeat it from the stored plan alone.
@@ -75,11 +75,13 @@ def _add_loss_fault(played: Execution) -> list[Op]:
     }
     proof = {"in_place": True, "exercised": True}
     begins, ends = min(sent for sent, *_ in lost), max(arrived for _, arrived, *_ in lost)
+    # Heal at the first operation of the final phase (phases[1]), or else when the last lost message was due.
     ends = min((op.time for op in played.ops if op.time > played.phases[1].start), default=ends)
     fault = Op(-1, begins, "nemesis:0", INVOKE, "loss", {"line": 0, "target": "", "params": {}})
     injected = Op(-1, begins, "nemesis:0", OK, "loss", {**details, "evidence": proof})
     heal = Op(-1, ends, "nemesis:0", INVOKE, "heal", {})
     healed = Op(-1, ends, "nemesis:0", OK, "heal", {"result": "healed", "evidence": proof})
+    # Insert the fault and its heal into the history by time, then renumber the operations.
     first = [op for op in played.ops if op.time < begins]
     last = [op for op in played.ops if op.time > ends]
     ops = [*first, fault, injected, *played.ops[len(first) : len(played.ops) - len(last)], heal, healed, *last]

@@ -1,7 +1,7 @@
-"""Plays many orders on all cores, and stops at the first one that shows an anomaly.
+"""Plays many orders (simulated executions, see `order.py`) on all cores, and stops at the first one that shows an anomaly.
 
 A bug that appears in one order out of a thousand is hardly ever seen in a twenty-second test. Each order is determined by the seed and its
-number, and results are consumed by number, so the first anomaly does not depend on the number of processes.
+number. Results are consumed in the order of those numbers, so the first anomaly does not depend on the number of processes.
 """
 
 from __future__ import annotations
@@ -27,9 +27,14 @@ from splitbrain.harness.run.setup import Setup
 
 
 class Outcome(NamedTuple):
-    """The result of one order. `messages` counts those between initialization and the final reads; `succeeded` counts ok operations.
+    """The result of one order.
 
-    `undecided` is the reason why the order could not be checked, if so.
+    found      the anomaly, if there is one
+    played     the record of the execution
+    messages   the number of messages between initialization and the final reads
+    succeeded  the number of ok operations
+    error      why the order could not be played, if so
+    undecided  why the order could not be checked, if so
     """
 
     order: Order
@@ -73,11 +78,12 @@ def pin_to_core(number: int) -> Iterator[None]:
 
 
 EMPTY_EXECUTION = Execution([], [], [], [], [], [], {})
+# In a pool process this holds its one player.
 _player: list[Player] = []
 
 
 def _init_worker(setup: Setup, settle_s: float, number: object, place: str) -> None:
-    """Initialize a pool process: pin it to its own core and create its Player. `number` is a shared counter."""
+    """Initialize a pool process: pin it to its own core, chosen by a shared counter, and create its player."""
     tempfile.tempdir = place
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     signal.signal(signal.SIGTERM, signal.SIG_DFL)  # the pool stops its processes with SIGTERM
@@ -108,6 +114,7 @@ def search_orders(
     cores = len(os.sched_getaffinity(0))
     fork = get_context("fork")
     played = messages = succeeded = 0
+    # Each order's seed is a hash of the base seed and its number, shifted so that it fits a signed 64-bit integer.
     candidates = (Order(mix64(base.seed * 1_000_003 + number) >> 2, base.operations, base.loss) for number in range(orders))
     with (
         tempfile.TemporaryDirectory(prefix="splitbrain-orders-", ignore_cleanup_errors=True) as place,

@@ -34,6 +34,8 @@ class ShrunkOrder(NamedTuple):
 
 
 class _OrderShrinker:
+    """The state of shrinking: the smallest outcome so far (`best`), the anomaly's `type`, and the number of orders tried."""
+
     def __init__(self, player: Player, first: Outcome, patience_s: float) -> None:
         assert first.found is not None
         self.player, self.best, self.type, self.tries = player, first, first.found.type, 0
@@ -51,7 +53,10 @@ class _OrderShrinker:
         return True
 
     def minimize(self, parts: Sequence[T], order_of: Callable[[list[T]], Order]) -> list[T]:
-        """Remove chunks of `parts`, from halves down to single items, while the anomaly remains. Return the remaining parts."""
+        """Remove chunks of `parts`, from halves down to single items, while the anomaly remains. Return the remaining parts.
+
+        `order_of` builds the order that has only the given parts.
+        """
         kept, size = list(parts), max(1, len(parts) // 2)
         while size and time.monotonic() < self.deadline:
             at = 0

@@ -95,7 +95,14 @@ class _ReplyFuture:
 
 
 class _Event(NamedTuple):
-    """A message in transit or, if `call` is set, the timeout of that call. `n` breaks ties between equal times."""
+    """A message in transit or, if `call` is set, the timeout of that call.
+
+    at    the simulated time at which it is due, in nanoseconds; `sent` is the time at which the message was sent
+    n     a sequence number, which breaks ties between equal times
+    line  the whole encoded message; `body` is its encoded body
+    lost  why the message will be lost, or "" if it arrives
+    name  the message's stable name (`DeliveryPolicy.name_message`)
+    """
 
     at: int
     n: int
@@ -121,7 +128,7 @@ class Simulation:
 
     def __init__(self, setup: Setup, order: Order, folder: Path, habits: WakeStatistics, starter: Starter) -> None:
         self.setup, self.order, self.wake_statistics = setup, order, habits
-        self.names = list(setup.nodes)
+        self.names = list(setup.nodes)  # the nodes' names
         self.delivery = DeliveryPolicy(order, self.names)
         self.services = create_services(order.seed, lambda: self.now / 1e9)
         self.clients: dict[str, Callable[[bytes], None]] = {}
@@ -129,9 +136,9 @@ class Simulation:
         self.now = self._sequence = self._client_count = self.init_message_count = 0
         self.undecided = ""  # why the last check of this order was unknown
         self._events: list[_Event] = []
-        self._waited_s, self._was_unavailable = 0.0, False
+        self._waited_s, self._was_unavailable = 0.0, False  # real time spent waiting; whether a node just said "unavailable"
         self._timeout_ns = int(setup.plan.op_timeout * 1e9)
-        self._calls: dict[int, _Call] = {}
+        self._calls: dict[int, _Call] = {}  # thread -> its operation in progress
         self._clients_by_thread: dict[int, tuple[str, Any]] = {}  # thread -> (node, client connected to it)
         self.workload = setup.make_workload(self.names, SIMULATED_RUN_ID)
         threads: tuple[Thread, ...] = tuple(range(self.workload.context.concurrency))
@@ -179,6 +186,7 @@ class Simulation:
         Once a node has sent something, stop when `pause_s` has passed since the call.
         """
         until, woke = min(limit, time.monotonic() + pause_s), False
+        # Before any node has woken, wait up to `limit`. Afterwards wait only until the pause ends.
         while time.monotonic() < (until if woke else limit):
             if not any(program.may_wake() for program in self.programs.values() if not program.ended):
                 return woke
@@ -190,6 +198,7 @@ class Simulation:
         """Send the initialization messages. Each round starts when all nodes have answered the previous one."""
         greetings = [self.setup.target.greetings(name, self.names) for name in self.names]  # type: ignore[attr-defined]
         for turn in zip(*greetings, strict=True):
+            # Send this round's message to every node, and run each request's coroutine up to its wait for the reply.
             asked = []
             for name, body in zip(self.names, turn, strict=True):
                 caller = Caller(self)
@@ -197,6 +206,8 @@ class Simulation:
                 next(steps)
                 asked.append((name, caller, steps, body))
             limit = time.monotonic() + float(self.setup.target.opt["ready_timeout"])
+            # Deliver messages until all have answered. If none is in transit, a node may still be starting, so wait in real
+            # time.
             while any(not caller.answered for _, caller, _, _ in asked):
                 if self._events:
                     self._deliver(heapq.heappop(self._events))
@@ -207,6 +218,7 @@ class Simulation:
                     log_tail = self.programs[name].read_log_tail()
                     message_text = f"{name} did not answer {body['type']}{f'; it said last: {log_tail}' if log_tail else ''}"
                     raise SetupError(message_text, "nothing was run", "try it without --explore")
+            # Finish the coroutines. One raises if its reply was an error.
             for _, caller, steps, _ in asked:
                 try:
                     next(steps)
@@ -218,10 +230,14 @@ class Simulation:
             program.find_descendants()
 
     def _run(self, load: Any, limit: int) -> None:
-        """Take up to `limit` operations from the generator `load`, and process events until nothing is left to do."""
+        """Take a limited number of operations from the generator `load`, and process events until nothing is left to do.
+
+        With no generator and a limit of 0, only deliver what is in transit.
+        """
         self._load = lift(load) if load is not None else None
         taken, next_at, first_sequence = 0, self.now, self._sequence
         while True:
+            # A node that is temporarily unavailable may need its own timers to recover, as in an election.
             if self._was_unavailable:
                 self._was_unavailable = False
                 self._wait_for_timers(UNAVAILABLE_WAIT_S)
@@ -245,6 +261,8 @@ class Simulation:
                     # The generator is waiting, for example for a free thread. Ask again after the next event.
                     next_at = due + 1
                 continue
+            # Stop if no event is left, if the nodes never stop sending, or if all operations are complete. In the last case,
+            # the messages in transit stay queued for the next phase.
             if due is None or self._sequence - first_sequence > MAX_MESSAGES or (limit and self._load is None and not self._calls):
                 return
             event = heapq.heappop(self._events)
@@ -292,6 +310,7 @@ class Simulation:
         self._ctx.free = tuple(other for other in self._ctx.free if other != thread)
         if self._load is not None:
             self._load = self._load.update(self._ctx, op)
+        # Reuse the thread's client if it talks to the same node.
         client_node, client = self._clients_by_thread.get(thread, ("", None))
         if client is None or client_node != node:
             access = Access(Node(node, self.names.index(node)), None, self.setup.target.opt, self.setup.plan.op_timeout)  # type: ignore[arg-type]
@@ -311,6 +330,7 @@ class Simulation:
             next(call.steps)
             return
         except StopIteration as end:
+            # The coroutine has returned, and StopIteration carries its result.
             answer, ext = end.value if isinstance(end.value, Result) else (end.value, op.ext)
             done = self.workload.complete(op, answer)
             ended = Op(-1, 0, op.process, done.type, op.f, done.value, done.error, op.node, done.ext if done.ext is not None else ext)
@@ -332,6 +352,7 @@ class Simulation:
         self._ctx.time, self._ctx.free = self.now, (*self._ctx.free, thread)
         if self._load is not None:
             self._load = self._load.update(self._ctx, done)
+        # Drop the client. Its successor gets a new name, so a late reply cannot reach a later operation.
         if done.type != OK:
             self._clients_by_thread.pop(thread, None)
             self._was_unavailable = UNAVAILABLE_ERROR in str(done.error) and not self.delivery.is_reliable
@@ -376,9 +397,11 @@ class Simulation:
     def send(self, src: str, dest: str, line: bytes, body: bytes) -> None:
         """Send a message. Messages to and from clients arrive immediately."""
         self._sequence += 1
+        # A client's request is queued for the current time and not delivered here, because its coroutine is still running.
         if is_client(src):
             heapq.heappush(self._events, _Event(self.now, self._sequence, self.now, src, dest, line, body))
             return
+        # A reply to a client is handed over at once, and the operation that waits for it continues.
         if is_client(dest):
             self.played.messages.append((self._sequence, self.now, self.now, src, dest, "", body))
             self.played.names.append("")
@@ -387,11 +410,13 @@ class Simulation:
                 for call in [call for call in self._calls.values() if call.steps is not None]:
                     self._resume(call, dest)
             return
+        # All other messages get a delay. Only those between two nodes can be lost.
         name = self.delivery.name_message(src, dest, read_body(body) if body.startswith(b"{") else body.decode(errors="replace"))
         due, lost = self.delivery.decide_delivery(name, src, dest, self.now, dest in self.programs and src in self.programs)
         heapq.heappush(self._events, _Event(due, self._sequence, self.now, src, dest, line, body, lost, name))
 
     def _resume(self, call: _Call, client: str) -> None:
+        """Continue the call if it belongs to the named client and its reply has arrived."""
         _, open_client = self._clients_by_thread.get(call.thread, ("", None))
         if open_client is not None and open_client.caller.name == client and open_client.caller.answered:
             self._step(call)

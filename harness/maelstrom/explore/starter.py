@@ -79,6 +79,7 @@ class Starter:
                 files = array.array("i", [stdin, stdout, stderr])
                 self._socket.sendmsg([request], [(socket.SOL_SOCKET, socket.SCM_RIGHTS, files)])
                 return _ForkedProcess(int(self._socket.recv(32)))
+            # The fork server did not answer, so start this and all later processes normally.
             self.close()
         return subprocess.Popen(
             self.argv, stdin=stdin, stdout=stdout, stderr=stderr, cwd=folder, start_new_session=True, env=_make_deterministic_env()
