@@ -1,5 +1,9 @@
 """The base class of the database targets, and the helpers that their modules share.
 
+A run either starts a system's servers itself, or attaches to a system that is already running in the user's containers. Before it attaches,
+the preflight check inspects that system and returns a `Survey`. After the run, `tidy` removes the run's data, whose names begin with the
+run's `prefix`.
+
 A database target is a package with the same modules as the others:
 
     connection.py  one connection through the system's client library, and which errors rule out that a request took effect
@@ -9,7 +13,8 @@ A database target is a package with the same modules as the others:
     start.py       starting a server on a node
     client.py      the operations that workloads call
 
-Its `__init__.py` subclasses `Database`, plugs these modules in, and adds options, promises and readiness checks.
+Its `__init__.py` subclasses `Database`, plugs these modules in, and adds options, promises (the consistency models that the system's manual
+guarantees) and readiness checks.
 """
 
 from __future__ import annotations

@@ -98,6 +98,7 @@ class JsonConnection:
                 raise Indefinite(f"status {status}, and no stream")
             rest = b""
             while chunk := await _read_chunk(reader):
+                # A chunk may end within a line, whose beginning waits in `rest`.
                 *lines, rest = (rest + chunk).split(b"\n")
                 for line in filter(bytes.strip, lines):
                     yield msgspec.json.decode(line)

@@ -24,7 +24,10 @@ class AccessError(UsageError):
 async def diagnose_no_answer(
     access: Access, port: int, error: BaseException, preamble: Callable[[socket.socket], object] | None = None
 ) -> SplitbrainError:
-    """Return the error for a node that gave no usable answer: AccessError if TLS is the cause, else SetupError."""
+    """Return the error for a node that gave no usable answer: AccessError if TLS is the cause, else SetupError.
+
+    `preamble` performs the plain-text exchange that the protocol has before its TLS handshake, if any.
+    """
     name = access.node.label or access.node.name
     if (found := await diagnose_tls(name, access.endpoint(port), access.options, preamble)) is not None:
         return AccessError(found.seen, found.left, found.way_out)
@@ -34,9 +37,10 @@ async def diagnose_no_answer(
 
 
 async def run_preflight(surveying: Awaitable[Survey]) -> Sequence[str]:
-    """Await a survey and return its warnings. A broken or slow system passes, because a named target tests it as it is.
+    """Await the inspection of a running system, and return its warnings.
 
-    Raise AccessError if the login or TLS options are refused, and UsageError if the run's writes would harm existing data.
+    Raise AccessError if the login or TLS options are refused, and UsageError if the run's writes would harm existing data. Any other
+    failure of the inspection is ignored: the user has chosen this target explicitly, so a broken or slow system is tested as it is.
     """
     survey = Survey()
     with contextlib.suppress(SetupError, Definite, Indefinite, OSError):

@@ -23,6 +23,7 @@ from splitbrain.targets.preflight_errors import NOTHING_TOUCHED, AccessError, di
 QUERY_TIMEOUT_S = 3.0
 SAFE_FAULTS = ("partition", "pause", "kill")
 MIB = 1 << 20
+# A run is refused if less is free than the smaller of the first two, and gets a warning below the third.
 RESERVE_SHARE, MAX_RESERVE, WARN_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
 LOGIN_HINT = "export ETCD_PASSWORD=…; add -o user=root -o password=env:ETCD_PASSWORD"
 SPACE_HINT = "raise --quota-backend-bytes, or free space with etcdctl compact and etcdctl defrag"
@@ -56,6 +57,7 @@ def detect_etcd(container: Container) -> Instance | None:
     words = [*argv, *container.words()]
     urls = find_option_value(words, "--listen-client-urls", "-listen-client-urls") or container.env.get("ETCD_LISTEN_CLIENT_URLS", "")
     client_urls = [urlsplit(url.strip()) for url in urls.split(",") if url.strip().startswith("http")]
+    # Prefer a URL without TLS, which needs no certificate.
     chosen = next((url for url in client_urls if url.scheme == "http"), client_urls[0] if client_urls else None)
     port = chosen.port if chosen is not None else None
     password = container.env.get("ETCD_ROOT_PASSWORD", "")

@@ -91,8 +91,11 @@ class EtcdClient:
         for _ in range(MAX_TXN_ATTEMPTS):
             values, revisions = await self._read_snapshot(keys)
             done, written = _apply_micro_ops(micro_ops, values)
+            # A read-only transaction is complete: all its reads come from one revision.
             if not written:
                 return done
+            # Guard every key, also those that were only read, so that the whole transaction takes effect at the commit. A
+            # missing key has mod_revision 0.
             compare = [
                 {"key": encode_key(key), "result": "EQUAL", "target": "MOD", "mod_revision": revisions.get(key, "0")} for key in keys
             ]
@@ -128,6 +131,7 @@ class EtcdClient:
     async def _read_prefix(self, prefix: str, keys_only: bool = False, serializable: bool = False) -> list[dict[str, Any]]:
         """Return all key-value pairs with a prefix. Later pages are read at the revision of the first."""
         start = prefix.encode() or b"\0"
+        # The range's end is exclusive: the prefix with its last byte increased by one.
         end = start[:-1] + bytes((start[-1] + 1,)) if prefix else b"\0"  # from \0 to \0: all keys
         query = {"range_end": b64encode(end).decode(), "limit": PAGE_SIZE, "serializable": serializable or self.serializable}
         found: list[dict[str, Any]] = []
@@ -137,6 +141,7 @@ class EtcdClient:
             found += answer.get("kvs", ())
             more = bool(answer.get("more"))
             query.setdefault("revision", answer["header"]["revision"])
+            # The next page begins at the smallest key after the last one, which is that key plus a zero byte.
             start = b64decode(found[-1]["key"]) + b"\0" if more else start
         return found
 

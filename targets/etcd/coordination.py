@@ -23,6 +23,8 @@ LOCK_LOST_MESSAGE = "the lock is not held any more"
 
 
 class _HeldLock(NamedTuple):
+    """A lock that this client has taken: its fencing token, and the monotonic time until which it is certainly held."""
+
     token: int
     until: float  # the lease lasts at least until then, because it began after it was requested
 
@@ -45,6 +47,8 @@ class CoordinatingClient(EtcdClient):
     async def lease(self, name: str, ext: Ext = None) -> Any:
         """Try to take a lock that is held until it is released or its lease expires."""
         try:
+            # Look first, so that no lease is granted for a lock that is taken. Neither of these requests can take the lock,
+            # so any failure is definite.
             if await self._read_holder_token(name):
                 return False
             until = time.monotonic() + LEASE_S
@@ -54,6 +58,7 @@ class CoordinatingClient(EtcdClient):
         return await self._try_lock(name, granted["ID"], until)
 
     async def _try_lock(self, name: str, lease: str, until: float) -> Any:
+        """Create the lock's key under the lease with this ID ("0": none). Return True with the fencing token, or False if it exists."""
         token = await self._request_if_created_at(name, 0, {"requestPut": {**put_request(name, True), "lease": lease}})
         if not token:
             return False

@@ -32,7 +32,11 @@ class EtcdMembers:
                 await self._call(access, "cluster/member/remove", {"ID": member["ID"]})
 
     async def join(self, access: Access, node: Node, runs: Target) -> Target:
-        """Announce the node, unless it is announced already. A member with that URL and a name is the old one, and is removed first."""
+        """Announce the node to the cluster, and return a copy of its target `runs` that starts it as a member of the existing cluster.
+
+        A listed member with the node's peer URL and no name is an earlier announcement, which is kept. One with a name is the node's old
+        member, which is removed first.
+        """
         url, announced = self._peer_url(access.site, node), False
         for member in await self._list_members(access):
             if url in member.get("peerURLs", ()):

@@ -219,6 +219,7 @@ class Maelstrom(Target):
             await init_reply
             for request in later_requests:
                 self._startup_status[node] = "it waits for the others"
+                # The last node to answer init releases all the others.
                 if len(self._startup_status) == len(self.network.nodes) and all(
                     status != "it did not answer init" for status in self._startup_status.values()
                 ):
@@ -237,6 +238,8 @@ class Maelstrom(Target):
         node, network = access.node.name, self.network
         status = self._startup_status.get(node, "it was not started")
         if node in self._was_ready:  # it was ready before, so this is a check after a fault
+            # With a fixed load no more client requests come, so ask the node. Otherwise its unanswered requests show whether
+            # it hangs.
             status = status or (await self._probe(node) if self.fixed_load else network.describe_silence(node)) or None
             return status and f"{status}{network.format_log_tail(node)}"
         if node in network.first_problems:
@@ -249,6 +252,7 @@ class Maelstrom(Target):
         self._first_checked_at.setdefault(node, time.monotonic())
         pipes = network.nodes.get(node)
         ended = pipes is not None and not pipes.open
+        # Give up shortly before the harness would, so that the error can quote the node's log.
         if ended or time.monotonic() > self._first_checked_at[node] + float(self.opt["ready_timeout"]) - FINAL_OUTPUT_WAIT_S:
             await asyncio.sleep(FINAL_OUTPUT_WAIT_S / 2)  # let its last log lines arrive
             message = (

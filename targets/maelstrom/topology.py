@@ -19,9 +19,11 @@ def neighbours(name: str, nodes: Sequence[str]) -> dict[str, list[str]]:
     elif name == "line":
         links = [(i - 1, i) for i in range(1, count)]
     elif name == "grid":
+        # Fill a square row by row, and link each node to the one on its left and the one above it.
         side = math.ceil(math.sqrt(count))
         links = [(i - 1, i) for i in range(count) if i % side] + [(i - side, i) for i in range(side, count)]
     else:
+        # Number the nodes as in a heap with `width` children each, and link each to its parent.
         width = int(name.removeprefix("tree") or 2)
         links = [((i - 1) // width, i) for i in range(1, count)]
     found: dict[str, list[str]] = {node: [] for node in nodes}

@@ -84,6 +84,8 @@ class Mariadb(Database):
     def settings(self) -> Mapping[str, Any]:
         """Return the options plus the facts read from the servers. Until those are read, they are inferred from the options."""
         found = {**self.opt, "product": "mariadb", "cluster": "galera" if self.opt["topology"] == "galera" else "none", **self._facts}
+        # Reads are fresh only if a member catches up first: in Galera with all bits of the default mask, in a MySQL group
+        # at the levels "before" and "before_and_after".
         if found["cluster"] == "galera":
             reads_wait = found["wsrep_sync_wait"] is None or found["wsrep_sync_wait"] & DEFAULT_SYNC_WAIT == DEFAULT_SYNC_WAIT
         else:

@@ -35,7 +35,7 @@ class MariadbClient(SqlClient):
 on duplicate key update items = concat_ws(',', items, values(items))"""
     ADD_TO: ClassVar[str] = """insert into things (name, value) values (%s, %s)
 on duplicate key update value = cast(value as signed) + cast(values(value) as signed)"""
-    READ_ONLY: ClassVar[tuple[str, ...]] = ("1290", "1792")
+    READ_ONLY: ClassVar[tuple[str, ...]] = ("1290", "1792")  # error numbers of a write on a read-only server or in a read-only transaction
 
     async def connect(self, access: Access) -> MariadbConnection:
         """Open a connection and configure its session."""
@@ -88,7 +88,7 @@ on duplicate key update value = cast(value as signed) + cast(values(value) as si
         try:
             await self.ask_write(statement, *values)
         except Definite as error:
-            if not str(error).startswith("1062"):
+            if not str(error).startswith("1062"):  # 1062: duplicate key
                 raise
             return False
         return True

@@ -156,7 +156,7 @@ def _execute(connection: Any, statement: str, values: Sequence[Any]) -> tuple[li
 
 
 def classify_error(error: Exception, certain: Collection[int] = DEFINITE_ERRORS) -> Definite | Indefinite:
-    """Return Definite if the error's number is in `certain`, which rules out that the statement took effect; else Indefinite."""
+    """Return Definite if the error's number is in `definite_codes`, which rules out that the statement took effect; else Indefinite."""
     return (Definite if error.args and error.args[0] in certain else Indefinite)(_format_error(error))
 
 

@@ -22,11 +22,14 @@ FAILURE_DETECTION_S = (
 class Member(NamedTuple):
     """A server's view of its group.
 
-    state     its own state: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not read it, and then `size` and `reached` are 0
-    reached   the number of members that it can reach, including itself
-    expel_s   how long the group waits before it expels an unresponsive member
-    rejoins   an expelled member tries to rejoin automatically
-    can_wait  it has group_replication_consistency (from MySQL 8.0.14 on)
+    group           the group's name
+    state           its own state: ONLINE, RECOVERING, OFFLINE or ERROR; "" if the user may not read it, and then `size` and `reached` are 0
+    size            the number of members
+    reached         the number of members that it can reach, including itself
+    single_primary  only one member accepts writes
+    expel_s         how long the group waits before it expels an unresponsive member
+    rejoins         an expelled member tries to rejoin automatically
+    can_wait        it has group_replication_consistency (from MySQL 8.0.14 on)
     """
 
     group: str

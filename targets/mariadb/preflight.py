@@ -41,13 +41,17 @@ SUSPECT_TIMEOUT_PATTERN = re.compile(r"evs\.suspect_timeout = PT([\d.]+)S")
 class ServerState(NamedTuple):
     """The state and settings of one server.
 
-    flush        innodb_flush_log_at_trx_commit
-    logs         the binary log is on; `syncs_log`: it is synced at each commit
-    whole_pages  the doublewrite buffer can repair torn pages
-    member       its Galera status variables; `group`: its view of a MySQL replication group
-    source       its replica status; None if the user may not read it
-    suspect_s    the seconds after which Galera suspects a silent member
-    usable       the existing databases in which the user may create tables
+    flush               innodb_flush_log_at_trx_commit
+    logs                the binary log is on
+    syncs_log           the binary log is synced at each commit
+    whole_pages         the doublewrite buffer can repair torn pages
+    member              its Galera status variables; {} outside Galera
+    source              its replica status; {} if it is not a replica, None if the user may not read it
+    may_write           the user may create the run's tables
+    suspect_s           the seconds after which Galera suspects a silent member
+    group               its view of a MySQL replication group, if it is in one
+    snapshot_isolation  innodb_snapshot_isolation is on
+    usable              the existing databases in which the user may create tables
     """
 
     version: str
@@ -88,6 +92,7 @@ async def inspect_mariadb(site: Site, options: Mapping[str, Any]) -> Survey:
     answers = await asyncio.gather(*(_inspect_server(node, site, options) for node in nodes))
     states = {node.name: answer for node, answer in zip(nodes, answers, strict=True)}
     primaries = [node for node in nodes if not states[node.name].follows]
+    # Several writable servers are one system only if they share a cluster id.
     if len({states[node.name].cluster_id or node.name for node in primaries}) > 1:
         message = f"{display_names(primaries)} are primaries of their own, which know nothing of each other"
         raise UsageError(message, "nothing was touched", "test one: --service")
@@ -191,7 +196,7 @@ async def _read_state(connection: MariadbConnection, database: str) -> ServerSta
 def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
     """Return an error with a hint if the server refused the login or a setting; None for any other error."""
     text = str(error).removeprefix("not sent: ")
-    if text.startswith(("1045", "1698", "1130")):
+    if text.startswith(("1045", "1698", "1130")):  # access denied, or this host may not connect
         message = f"{'refuses the login' if options['password'] else 'wants a password, and none was found'}: {text[5:]}"
         hint = "export MYSQL_PWD=…; add -o user=NAME -o password=env:MYSQL_PWD"
         if options.get("cert"):  # REQUIRE X509, SUBJECT and ISSUER have no error of their own
@@ -199,7 +204,7 @@ def _explain_refusal(node_name: str, error: Exception, options: Mapping[str, Any
         elif text.startswith("1045"):
             message += "; it answers the same if it wants a client certificate or TLS"
             hint += "; for a certificate: -o cert=FILE -o key=FILE, and -o ca=FILE to verify the server; for TLS alone: -o tls=true"
-    elif text.startswith("1193"):
+    elif text.startswith("1193"):  # unknown system variable
         message, hint = f"does not have a setting that -o asks for: {text[5:]}", "leave it out"
         hint += "; to prevent lost updates without it: -o isolation=serializable" if "snapshot_isolation" in text else ""
     else:
@@ -218,6 +223,7 @@ def _allows_create(grant: str, database: str = f"{SCHEMA_PREFIX}x") -> bool:
     found = GRANT_PATTERN.match(grant)
     if found is None or not re.search(r"ALL PRIVILEGES|\bCREATE(,|$)", found[1]):
         return False
+    # The grant's database is a LIKE pattern: translate it into a regular expression.
     pattern = "".join(
         ".*" if each == "%" else "." if each == "_" else re.escape(each) for each in re.split(r"([%_])", found[2].replace("\\", ""))
     )

@@ -16,7 +16,7 @@ from splitbrain.targets.sql.client import schema_name
 
 
 async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
-    """Return a description of what the node lacks, or None if it is up to date. `leading` are the nodes that accept writes."""
+    """Return a description of what the node lacks, or None if it is up to date. `primaries` are the nodes that accept writes."""
     async with topology.connect(access) as connection:
         in_galera, member = bool(await topology.read_galera_status(connection)), await read_member(connection)
     if in_galera:
@@ -34,6 +34,7 @@ async def find_lag(access: Access, leading: Sequence[Node]) -> str | None:
 
 
 async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> str | None:
+    """Check a Galera member by the number of its last committed transaction."""
     reached = []
     for node in [*others, access.node]:  # read its own number last, since the numbers only grow
         async with topology.connect(access._replace(node=node)) as connection:
@@ -45,6 +46,7 @@ async def _compare_sequence_numbers(access: Access, others: Sequence[Node]) -> s
 
 
 async def _compare_gtids(access: Access, others: Sequence[Node]) -> str | None:
+    """Check a member of a MySQL group by the global transaction ids that the others have executed."""
     for node in others:
         async with topology.connect(access._replace(node=node)) as connection:
             ((executed,),) = await connection.ask("select @@global.gtid_executed")
@@ -56,6 +58,7 @@ async def _compare_gtids(access: Access, others: Sequence[Node]) -> str | None:
 
 
 async def _compare_positions(access: Access, primary: Node) -> str | None:
+    """Check a replica by its position in the primary's binary log."""
     async with topology.connect(access._replace(node=primary)) as connection:
         primary_position = await topology.read_binlog_position(connection)
     async with topology.connect(access) as connection:

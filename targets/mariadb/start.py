@@ -20,6 +20,8 @@ from splitbrain.targets.mariadb.connection import PORT
 RECIPE = Recipe(apt=("mariadb-server",))  # with Galera and rsync
 TOPOLOGIES = ("single", "replica", "galera")
 INITIAL_STATE_UUID = "5b117b5a-0000-11f0-8000-000000000001"  # Galera's state id for a new data folder; any UUID will do
+# Arguments: the data folder; "galera" or ""; the initial state UUID, for the member that bootstraps; the SQL that
+# starts a replica; then the server's flags.
 START_SCRIPT = """set -e
 data=$1 group=$2 state=$3 follow=$4; shift 4
 PATH=$PATH:/usr/sbin

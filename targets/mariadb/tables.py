@@ -26,7 +26,7 @@ LOCK_TIMEOUT_S = 10
 
 
 def locate(name: str, database: str) -> tuple[str, str]:
-    """Return the database that holds the tables of the run `name`, and their prefix. `database` is the option's value."""
+    """Return the database that holds the run's tables, and their prefix. If the option `database` is "", the run has its own."""
     return (database, f"{name}_") if database else (name, "")
 
 

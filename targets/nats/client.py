@@ -43,6 +43,7 @@ class NatsClient(Sets, Queues, Logs):
         if self.access.options["reads"] == "any":
             return await self._read_from_any_replica(key)
         value, number = await self.read_last_message("values", to_subject_token(key))
+        # A refused write-back means that the key has a newer message, so the value may be stale: read again.
         while self.access.options["reads"] == "confirmed" and not await self._write_if_unchanged(key, value, number):
             value, number = await self.read_last_message("values", to_subject_token(key))
         return value
@@ -57,6 +58,8 @@ class NatsClient(Sets, Queues, Logs):
             value, number = await self.read_last_message("values", to_subject_token(key))
             if value != old:
                 return False
+            # A refusal means a newer message, which may still have the old value (a confirmed read writes one): compare
+            # again.
             if await self._write_if_unchanged(key, new, number):
                 return True
 

@@ -161,6 +161,7 @@ class NatsConnection:
         """Run an exchange until it completes, is denied, or the connection closes. Return its reply, or raise the classified error."""
         if self._closed.is_set():
             raise ConnectionClosed(CLOSED_MESSAGE)
+        # The server reports a permission error on the connection, not as a reply; `_on_error` passes it to this future.
         denied = self._denials.setdefault(subject.lower(), asyncio.get_running_loop().create_future())
         reply, closed = asyncio.ensure_future(exchange()), asyncio.ensure_future(self._closed.wait())
         try:

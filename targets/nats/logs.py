@@ -68,6 +68,8 @@ class Logs(RunStreams):
         if self._group:
             found = {topic: await self._poll_group(topic) for topic in self._positions}
             return {topic: pairs for topic, pairs in found.items() if pairs}
+        # First take what has arrived, without waiting. If that is nothing, wait for each topic's last message on the
+        # leader.
         found = {topic: await self._read_topic(topic, 0) for topic in self._positions}
         if not any(found.values()):
             found = {
@@ -83,6 +85,7 @@ class Logs(RunStreams):
             self._readers[topic] = await StreamReader(self.connection, *location, self._positions[topic] + 1).open()
         reader, found = self._readers[topic], []
         while reader.has_pending or self._positions[topic] < until:
+            # Count before reading: if `next` fails, it may already have used up a delivery.
             self._consumed += 1
             message = await reader.next()
             found.append([message.number, message.value])

@@ -27,6 +27,7 @@ from splitbrain.targets.tls import CERTIFICATE_HINT, diagnose_tls, uses_tls
 QUERY_TIMEOUT_S = 3.0
 RESTARTING_FAULTS = ("kill", "restart", "stop", "memory", "power")  # after these a server has only the data on its disk
 MIB = 1 << 20
+# A run is refused if less is free than the smaller of the first two, and gets a warning below the third.
 RESERVE_SHARE, MAX_RESERVE, WARN_BELOW_BYTES = 0.25, 32 * MIB, 256 * MIB
 CAS_FIXED_IN = (2, 9, 21)
 STREAM_NAME_MISMATCH = 10056  # the error code for a create request whose name differs from its subject's; nothing is created

@@ -1,12 +1,12 @@
 """Queues on a work-queue stream, from which a message is removed once a consumer has acknowledged it.
 
 JetStream delivers at least once: a message that is not acknowledged is redelivered. `dequeue` receives and acknowledges, while `receive`
-leaves the acknowledgement to the caller. All clients share one consumer for each queue. The consumer for `dequeue` hands out one message at
-a time, so that a redelivered message is not overtaken.
+leaves the acknowledgement to the caller. All clients share one consumer (the server's cursor in the stream) for each queue. The consumer
+for `dequeue` hands out one message at a time, so that a redelivered message is not overtaken.
 
 Receiving nothing does not show that a queue is empty, since the server that leads the consumer may lag behind. So a client that finds
-nothing enqueues a marker. Once the marker has been acknowledged, so has everything before it, and the queue is empty if nothing was
-enqueued behind it in the meantime.
+nothing enqueues a marker message, and watches the consumer's ack floor: the sequence number up to which all messages have been
+acknowledged. Once that has reached the marker, the queue is empty if nothing was enqueued behind it in the meantime.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from splitbrain.targets.nats.streams import to_subject_token
 FETCH_WAIT_S = 0.1
 FETCH_TIME_SHARE = 0.7  # of an operation's timeout; the rest is for the acknowledgement
 MARKER = {"mark": True}
-SINGLE_CONSUMER: Mapping[str, Any] = {"called": "single", "most": 1}
+SINGLE_CONSUMER: Mapping[str, Any] = {"called": "single", "most": 1}  # arguments of `ensure_consumer`: one unacknowledged message at most
 SHARED_CONSUMER: Mapping[str, Any] = {"called": "shared"}
 
 
@@ -43,6 +43,8 @@ class Queues(RunStreams):
         while True:
             requested_at = time.monotonic()
             message = await self._fetch(name, SINGLE_CONSUMER, deadline)
+            # Nothing came. The queue is empty if our marker, which another client may have taken, is acknowledged and nothing
+            # follows. Otherwise enqueue a marker, once, and keep fetching.
             if message is None:
                 if (
                     marker
@@ -54,6 +56,8 @@ class Queues(RunStreams):
                 continue
             if (value := await self._acknowledge(message, requested_at)) != MARKER:
                 return value
+            # It was a marker, ours or another client's. Messages are handed out one at a time, so all before it are
+            # acknowledged.
             if marker and (ack_floor := message.metadata.sequence.stream) >= marker and await self._has_nothing_after(name, ack_floor):
                 return None
 
@@ -117,6 +121,7 @@ class Queues(RunStreams):
             if time.monotonic() - requested_at > run_streams.ACK_WAIT_S:
                 raise Indefinite("acknowledged so late that it may have come again")
         except Indefinite as error:
+            # Losing a marker loses no value, so the op has had no effect.
             if value == MARKER:
                 raise Definite(str(error)) from error
             raise

@@ -1,6 +1,7 @@
 """The base of all capabilities of the NATS client: its connection, and storing and finding messages in the run's streams.
 
-A stream is created by the first client that needs it, and is looked up again after an error that says that it is missing.
+A run has one stream of each kind (streams.py lists the kinds). A message's subject is its address: a sequence of tokens joined by dots. A
+stream is created by the first client that needs it, and is looked up again after an error that says that it is missing.
 """
 
 from __future__ import annotations

@@ -42,11 +42,13 @@ class Sets(RunStreams):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
+        # Every add that was acknowledged before this read has a smaller sequence number than the marker.
         marker, key = await self.append_message("messages", (to_subject_token(name), MARKER_TOKEN), None), f"read of {name}"
         partial: _PartialRead | None = self.session.pop(key, None)
         if partial is not None and time.monotonic() - partial.ended > RESUME_WITHIN_S:
             partial = None
         reader = await self._open_local_reader(name, partial.number + 1 if partial else 1)
+        # A result must show one server's replica, so never combine parts from two.
         if partial is not None and reader.server != partial.server:
             await reader.aclose()
             partial, reader = None, await self._open_local_reader(name, 1)
@@ -57,6 +59,7 @@ class Sets(RunStreams):
                     number, values = await reader.next(but=MARKER_TOKEN)
                     found += values
             finally:
+                # The read failed or was cancelled: keep its progress for the next one.
                 if number < marker:
                     self.session[key] = _PartialRead(reader.server, number, found, time.monotonic())
         return found

@@ -51,6 +51,7 @@ def overlaps_run_subjects(theirs: str) -> bool:
 
 
 def _subjects_overlap(one: Sequence[str], other: Sequence[str]) -> bool:
+    """Return whether some subject matches both token lists. "*" matches one token, and ">" all the remaining ones."""
     for a, b in zip(one, other, strict=False):
         if ">" in (a, b):
             return True

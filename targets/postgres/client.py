@@ -37,7 +37,7 @@ class PostgresClient(SqlClient):
 on conflict (name) do update set items = concat_ws(',', t.items, excluded.items)"""
     ADD_TO: ClassVar[str] = """insert into things as t (name, value) values (%s, %s)
 on conflict (name) do update set value = (t.value::bigint + excluded.value::bigint)::text returning value"""
-    READ_ONLY: ClassVar[tuple[str, ...]] = ("25",)
+    READ_ONLY: ClassVar[tuple[str, ...]] = ("25",)  # the SQLSTATE class of a write on a standby
 
     def __init__(self, access: Access) -> None:
         super().__init__(access)

@@ -113,6 +113,8 @@ class PostgresConnection:
             rows, status = await self._await_with_timeout(self._execute(statement, values))
         except load_library().Error as error:
             self.broken = self.broken or bool(self._connection.broken)
+            # Which errors rule out an effect depends on whether the statement could commit: COMMIT itself, a statement inside
+            # a block (which cannot), or a single statement.
             raise classify_error(
                 error,
                 DEFINITE_COMMIT_ERRORS
@@ -123,6 +125,7 @@ class PostgresConnection:
             ) from error
         if self._warning:
             raise Indefinite(f"done, with a warning: {self._warning}")
+        # After an error in a transaction, the server answers COMMIT with ROLLBACK and reports no error.
         if statement == "commit" and status != "COMMIT":
             raise Definite(f"the commit became a {status.lower()}")
         return rows
@@ -151,6 +154,7 @@ class PostgresConnection:
         raise Indefinite(f"no answer within {self.timeout_s:g} s")
 
     def _shutdown_socket(self) -> None:
+        """Make a pending statement fail, by shutting the socket down through a duplicate. The library's own descriptor stays open."""
         self.broken = True
         if self._connection is not None and not self._connection.closed:
             with socket.socket(fileno=os.dup(self._connection.fileno())) as duplicate:
@@ -181,7 +185,7 @@ def _tls_parameters(options: Mapping[str, Any]) -> dict[str, str]:
 
 
 def classify_error(error: Exception, certain: tuple[str, ...] = tuple(DEFINITE_ERRORS)) -> Definite | Indefinite:
-    """Return Definite if the error's SQLSTATE starts with one of `certain`, which rules out an effect of the statement; else Indefinite."""
+    """Return Definite if the error's SQLSTATE starts with one of `definite_codes`, which rules out an effect; else Indefinite."""
     code, text = str(getattr(error, "sqlstate", None) or ""), " ".join(str(error).split())
     severity = getattr(getattr(error, "diag", None), "severity_nonlocalized", None)
     if code.startswith(certain) and severity not in ("FATAL", "PANIC"):  # these end the process at any point, also after the commit record

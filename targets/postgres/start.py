@@ -19,6 +19,8 @@ from splitbrain.targets.postgres.connection import PORT
 RECIPE = Recipe(apt=("postgresql-15",))
 REPLICATION_MODES = ("asynchronous", "synchronous")
 COMMIT_MODES = ("on", "remote_apply", "local", "off", "mixed")
+# Arguments: the data folder; the address of the server to copy ("" for n1); the other nodes' addresses; then the
+# server's flags.
 START_SCRIPT = """set -e
 data=$1 primary=$2 others=$3; shift 3
 for bin in /usr/lib/postgresql/*/bin; do :; done

@@ -39,6 +39,8 @@ async def create_tables(connection: Connection, name: str, prefix: str = "") -> 
     qualifier = prefix or f"{name}."
     if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
         return
+    # Check again under the lock: another client may have created them meanwhile. The sequence `ids` stands for all of
+    # them.
     await connection.ask("select pg_advisory_lock(%s)", ADVISORY_LOCK_ID)
     try:
         if not (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
@@ -52,6 +54,7 @@ async def create_tables(connection: Connection, name: str, prefix: str = "") -> 
 async def drop_tables(connection: Connection, name: str) -> int:
     """Drop the run's tables, and return how many were not empty."""
     non_empty = 0
+    # Try both layouts: a schema of the run's own, and prefixed tables.
     for qualifier in (f"{name}.", f"{name}_"):
         if (await connection.ask(RELATION_EXISTS_SQL, f"{qualifier}ids"))[0][0]:
             non_empty += len([table for table in TABLE_NAMES if await connection.ask(f"select 1 from {qualifier}{table} limit 1")])

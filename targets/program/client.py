@@ -67,6 +67,7 @@ class ProgramClient:
         waiting = self.starting.setdefault(self.access.node.name, [])
         opening = waiting.pop(0) if waiting else _StartingProgram(self.program, self._build_open_request())
         try:
+            # If the op times out, the program continues to start, and the node's next client takes it over.
             self.process = await asyncio.shield(opening.task)
         except asyncio.CancelledError:
             waiting.append(opening)

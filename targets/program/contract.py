@@ -120,7 +120,10 @@ def _is_expected(value: Any, expectation: Expectation | None, expected: Any, con
 
 
 async def _check_lost_response(cls: type[ProgramClient], address: str, names: list[str]) -> AsyncIterator[StepResult]:
-    """Check that a write which reaches the node, but whose response is lost, is reported neither as `ok` nor as `fail`."""
+    """Check that a write which reaches the node, but whose response is lost, is reported neither as `ok` nor as `fail`.
+
+    `capabilities` are the names of those that the program declares.
+    """
     step = "a write whose answer is lost is an info"
     found = next(((name, call) for name in names for call in CALLS[name] if call.method in WRITE_METHODS), None)
     if found is None:

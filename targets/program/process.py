@@ -21,6 +21,8 @@ from splitbrain.harness.core.util.formatting import escape_line
 MAX_ANSWER_BYTES, MAX_QUOTED_CHARS = 1 << 26, 300  # for an answer line; for program output that is quoted in a message
 MAX_FIRST_LINE_BYTES = 1 << 16
 EXIT_WAIT_S, STDERR_WAIT_S = 0.5, 0.3
+# $0 is the lifeline's read end. A background shell waits for its EOF and then kills the process group, while the main
+# shell becomes the program.
 WATCHDOG_SCRIPT = '{ read -r _ <"/dev/fd/$0"; kill -9 0; } </dev/null >/dev/null 2>&1 & exec "$@"'
 
 
@@ -134,6 +136,7 @@ def _read_first_line(stdout: IO[bytes], stderr: IO[bytes], limit_s: float) -> tu
                     err = (err + data)[-2 * MAX_QUOTED_CHARS :]
                 else:
                     out += data
+            # The first line is complete, or too long: stop reading stdout, and give stderr a moment more.
             if b"\n" in out or len(out) > MAX_FIRST_LINE_BYTES:
                 deadline = min(deadline, time.monotonic() + STDERR_WAIT_S)
                 if stdout in {key.fileobj for key in ready.get_map().values()}:

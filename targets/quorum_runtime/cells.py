@@ -1,12 +1,15 @@
 """A node's data: cells, each with a kind and a key, whose states only grow by merging (joining).
 
-A replica makes no decisions. It merges the states that it receives, and answers only with what is on disk. Each kind's join is commutative,
-associative and idempotent (kind_*.py; Shapiro et al. 2011), so messages may be lost, repeated, late or out of order, and every repair
-(hints, read repair, full repair) just sends a state.
+A cell is one replicated value. Its kind (register, set, counter, ...) is a module kind_*.py that says how two of its states are merged.
 
-Writes are ordered by tags, (number, node, epoch, serial), which are never reused. `epoch` counts the node's starts and is on disk before
-the node serves; `serial` counts within an epoch. So two writes that one node coordinates at once, or before and after a crash, never share
-a tag, even if their numbers are equal.
+A replica makes no decisions. It merges the states that it receives, and answers only with what is on disk. Each kind's join is commutative,
+associative and idempotent (Shapiro et al. 2011), so messages may be lost, repeated, late or out of order, and every repair (hints, read
+repair, full repair) just sends a state.
+
+Writes are ordered by tags, which are never reused. A tag is [number, node, epoch, serial], and tags are compared as lists. `number` is a
+timestamp or a version that the caller chooses. `epoch` counts the node's starts and is on disk before the node serves; `serial` counts the
+tags within an epoch. So two writes that one node coordinates at once, or before and after a crash, never share a tag, even if their numbers
+are equal.
 """
 
 from __future__ import annotations
@@ -54,7 +57,7 @@ class Cells:
         return f"{entries} entries recovered{truncated}, epoch {self.epoch}"
 
     def new_tag(self, number: int) -> list[Any]:
-        """Return a new unique tag."""
+        """Return a new unique tag that begins with `number`."""
         self.serial += 1
         return [number, self.node, self.epoch, self.serial]
 
@@ -63,8 +66,13 @@ class Cells:
         return self.states[kind].get(key, self.kinds[kind].EMPTY)
 
     def check(self, kind: str, key: str, state: Any) -> None:
-        """Raise if another node sent an invalid key or state of this kind: it would break every reader, and the next start."""
+        """Raise if another node sent an invalid key or state of this kind.
+
+        Once logged, such a state would break every reader, and the next start.
+        """
         module = self.kinds[kind]
+        # For a valid state, a join with EMPTY and a join with itself both give the state back. Trying them also makes most
+        # malformed states raise here.
         if (
             getattr(module, "INTERNAL", False)
             or not isinstance(key, str)
@@ -72,11 +80,13 @@ class Cells:
             or module.join(module.EMPTY, state) != module.join(state, state)
         ):
             raise TypeError(f"not a valid state of kind {kind}")
-        module.show(state)
+        module.show(state)  # raises for an invalid content
 
     async def join(self, kind: str, key: str, state: Any) -> Any:
         """Durably merge a state into a cell, and return the cell's new state."""
         current = self.get(kind, key)
+        # A state that adds nothing is on disk already. Otherwise the log syncs it and then calls `apply`, which changes the
+        # cell.
         if self.kinds[kind].join(current, state) != current:
             await self.log.append([kind, key, state])
         return self.get(kind, key)
@@ -108,7 +118,10 @@ class Cells:
         }
 
     def apply(self, entry: list[Any]) -> None:
-        """Apply an entry of the log."""
+        """Apply an entry of the log to the states in memory.
+
+        An entry is ["epoch", number], [kind, key, state] for a join, or ["drop", kind, key, state].
+        """
         if entry[0] == "epoch":
             self.epoch = entry[1]
             return
@@ -117,7 +130,7 @@ class Cells:
             return
         if entry[0] != "drop":
             self.states[kind][key] = self.kinds[kind].join(self.get(kind, key), state)
-        elif self.get(kind, key) == state:
+        elif self.get(kind, key) == state:  # a join that was logged before the drop may have changed the cell, which then stays
             self.states[kind].pop(key, None)
         for callback in self.applied:
             callback(kind, key)

@@ -1,14 +1,15 @@
 """Coordinates a request: sends a state to the N replicas and waits for W of them, or reads from them and merges the first R answers.
 
-Every kind of cell and every pattern uses these two steps. After W answers, the remaining requests continue in the background until the
-deadline. Patterns add their own actions through hooks:
+Every kind of cell (cells.py) and every pattern (node.py) uses these two steps. After W answers, the remaining requests continue in the
+background until the deadline. Patterns add their own actions through hooks:
 
     before_writing  f(kind, key, state, deadline): awaited before the state is sent (commit wait); a Failure means nothing was stored
     while_writing   f(asking, plan, kind, key, state, deadline): adds further tasks whose answers count (sloppy quorums)
     after_writing   f(asking, plan, kind, key, state): runs in the background (hints for replicas that missed the write)
-    after_reading   f(asking, plan, kind, held, deadline): awaited before answering (read repair); a Failure fails the read
+    after_reading   f(asking, plan, kind, cells_of, deadline): awaited before answering (read repair); a Failure fails the read
 
-`held(answer)` returns the cells in a replica's answer as key -> state: one cell, or all under a prefix.
+`asking` is the pending `QuorumRequest`, and `plan` names the request's replicas, R and W (levels.py). `cells_of(answer)` returns the cells
+in a replica's answer as key -> state: one cell, or all under a prefix.
 
 Source: DeCandia et al.: Dynamo, SOSP 2007, section 4.5.
 """
@@ -69,6 +70,7 @@ class Coordinator:
         except NoQuorum as error:
             raise Failure(f"timed out: {error}", definite=True) from None
         cells = self.joined_all(kind, map(held, answers.values()))
+        # The slower replicas' answers are of use only to a hook, which then decides when to stop the requests.
         if not self.after_reading:
             asking.stop()
         for pattern in self.after_reading:

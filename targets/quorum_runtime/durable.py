@@ -36,13 +36,14 @@ class Log:
     def __init__(self, disk: Disk, apply: Callable[[Entry], None], fsync: str = "always") -> None:
         self.disk, self.apply, self.fsync = disk, apply, fsync
         self.name = LOG
-        self.waiting: list[tuple[Entry, str, asyncio.Future[None]]] = []
-        self.flusher: asyncio.Future[None] | None = None
+        self.waiting: list[tuple[Entry, str, asyncio.Future[None]]] = []  # (entry, its JSON, its writer's future), not yet written
+        self.flusher: asyncio.Future[None] | None = None  # the task that writes them; there is at most one
 
     def recover(self) -> tuple[int, int]:
         """Open the log and apply its entries. Return their number, and the bytes of a torn tail that were removed. Raise CorruptData."""
         if any(name == MANIFEST or name.startswith(f"{LOG}.") for name in self.disk.names()):
             raise CorruptData(f"{self.disk.folder} has more than one log: it was written with compaction, and needs compaction=on")
+        # Appending nothing creates the file at the first start.
         self.disk.append(self.name, b"")
         found = self.replay(self.name)
         self.disk.sync(self.name)
@@ -53,6 +54,7 @@ class Log:
         """Apply the entries of one file and remove a torn tail. Return the number of entries and of bytes removed."""
         data = self.disk.read(name)
         entries = good = 0
+        # Apply lines up to the first one that is incomplete or fails its checksum.
         while True:
             end = data.find(b"\n", good)
             batch = None if end < 0 else read_line(data[good:end])
@@ -63,6 +65,7 @@ class Log:
             entries += len(batch)
             good = end + 1
         torn = len(data) - good
+        # A crash can damage only the last line. If an intact line follows, synced data was damaged.
         if torn:
             if any(read_line(line) is not None for line in data[good:].split(b"\n")[1:]):
                 raise CorruptData(f"{self.disk.folder}/{name}: the line at byte {good} is damaged, but intact lines follow")
@@ -77,10 +80,10 @@ class Log:
 
     async def append(self, *entries: Entry) -> None:
         """Return when the entries are on disk and applied, atomically. If the wait is cancelled, they stay in the log, as after a crash."""
-        texts = [
-            encode_entries(entry) for entry in entries
-        ]  # encode here, so that an invalid entry fails alone, not with all others in its line
+        # Encode here, so that an invalid entry fails alone, not with all others in its line.
+        texts = [encode_entries(entry) for entry in entries]
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        # The entries are queued without an await in between, so they land in one line, which makes them atomic.
         self.waiting += [(entry, text, future) for entry, text in zip(entries, texts)]
         if self.flusher is None or self.flusher.done():
             self.flusher = asyncio.ensure_future(self._flush())
@@ -93,6 +96,7 @@ class Log:
 
     async def _flush(self) -> None:
         while self.waiting:
+            # Group commit: take all waiting entries. Those that arrive during this write form the next batch.
             batch, self.waiting = self.waiting, []
             try:
                 await asyncio.get_running_loop().run_in_executor(
@@ -101,6 +105,7 @@ class Log:
             except OSError as error:  # after a failed sync the state on disk is unknown, so the node must stop
                 print(f"the log {self.disk.folder}/{self.name} cannot be written: {error}", file=sys.stderr, flush=True)
                 os._exit(1)
+            # Apply only after the write, so that no reader sees what a crash could still undo.
             for entry, _, future in batch:
                 self.apply(entry)
                 if not future.done():

@@ -32,22 +32,25 @@ FIELDS = ("to", "kind", "key", "state")  # of a hint, in the order of its JSON t
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Keep and deliver hints. The settings are {"ttl": seconds, "sloppy": bool}."""
-    hints: dict[str, dict[str, Any]] = {}  # text of (to, kind, key, state) -> the hint with the time when it was written
+    hints: dict[str, dict[str, Any]] = {}  # JSON of the FIELDS -> the hint, with "since": when it was stored
     ttl = float(settings["ttl"])
 
     async def hint_missing_replicas(asking: QuorumRequest, plan: Plan, kind: str, key: str, state: Any) -> None:
+        """After a write, store a hint for each replica for which neither it nor a stand-in answered."""
         answers = await asking.all()
         for name in plan.names:
             if name != node.name and not any(who == name or who.endswith(f" for {name}") for who in answers):
                 await store_hint({"to": name, "kind": kind, "key": key, "state": state})
 
     def stand_in(asking: QuorumRequest, plan: Plan, kind: str, key: str, state: Any, deadline: float) -> None:
-        others = iter(plan.rest)  # in ring order
+        """Add to a write one task per replica, which turns to a stand-in if that replica is silent."""
+        others = iter(plan.rest)  # in ring order; all tasks share this iterator, so no node counts twice towards W
         for name in plan.names:
             hint = {"op": "hint", "to": name, "kind": kind, "key": key, "state": state}
             asking.tasks[f"stand-in for {name}"] = node.replicas.start(write_to_stand_in(asking.tasks[name], others, hint, deadline))
 
     async def write_to_stand_in(replica: asyncio.Task[Any], others: Iterator[str], hint: Message, deadline: float) -> Any:
+        """Wait briefly for the replica; if it is silent, send the hint to the next stand-in and return its answer, or else None."""
         await asyncio.wait({replica}, timeout=min(STAND_IN_AFTER_S, max(0.0, deadline - time.monotonic())))
         answered = replica.done() and replica.result() is not None
         other = None if answered else next(others, None)
@@ -78,6 +81,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             await deliver_to(name)
 
     async def deliver_to(name: str) -> None:
+        """Send a replica its hints, and delete those that it confirmed or that have expired."""
         for text, hint in [(text, hint) for text, hint in hints.items() if hint["to"] == name]:
             if time.time() + node.ahead_s - hint["since"] > ttl:
                 node.count("hints expired")

@@ -18,6 +18,7 @@ class Interval(NamedTuple):
     high: float
 
     def wider(self, by: float) -> Interval:
+        """Return the interval extended by `by` seconds on each side."""
         return Interval(self.low - by, self.high + by)
 
     def most(self) -> float:
@@ -40,6 +41,8 @@ def agreed_interval(intervals: list[Interval], need: int) -> Interval | None:
     """Return the span from the first to the last point that lies in at least `need` of the intervals, or None if there is none."""
     edges = sorted([(one.low, 0) for one in intervals] + [(one.high, 1) for one in intervals])  # starts before ends
     depth, shared = 0, []
+    # Sweep from left to right; `depth` counts the intervals that are open before this edge. Bounds are inclusive, so an
+    # end lies in `depth` intervals and a start in one more.
     for point, is_end in edges:
         if depth >= need or (not is_end and depth + 1 >= need):
             shared.append(point)

@@ -23,14 +23,18 @@ LEVELS = ("LOCAL", *NUMBERS, "QUORUM", "ALL")
 
 
 class Plan:
-    """One request's replicas: `names` hold the key, `rest` can stand in; the request waits for r or w of `names`."""
+    """The replicas of one request, and how many of them it waits for.
+
+    `names` are the N nodes that hold the key. `rest` are the other nodes in ring order, which can stand in for them (hints.py). A read
+    waits for `r` answers, and a write for `w`.
+    """
 
     def __init__(self, names: list[str], rest: list[str], r: int, w: int) -> None:
         self.names, self.rest, self.r, self.w = names, rest, r, w
 
 
 class Levels:
-    """The cluster's N, R and W, which a request may override."""
+    """The cluster's N, R and W, which a request may override. `me` is this node's name, and `refusal` is `Node.refusal`."""
 
     def __init__(self, me: str, ring: Ring, n: int, r: int, w: int, refusal: Callable[[str], Failure]) -> None:
         self.me, self.ring, self.n, self.r, self.w, self.refusal = me, ring, n, r, w, refusal

@@ -1,7 +1,8 @@
-"""One node: its cells, its peers, the placement of keys, and the operations that patterns add.
+"""One node: its cells (the replicated values of cells.py), its peers, the placement of keys, and the operations that patterns add.
 
-A pattern is a file with a function `install(node, settings)`, which adds operations and background work to the node. It is loaded only if
-the configuration (serve.py) names it.
+A pattern is one technique, such as hinted handoff or read repair. It is a file with a function `install(node, settings)`, which adds
+operations and background work to the node. It is loaded only if the configuration names it; serve.py lists the configuration's keys. A
+deadline is always a time of `time.monotonic()`.
 """
 
 from __future__ import annotations

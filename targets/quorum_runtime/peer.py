@@ -32,10 +32,10 @@ class Peer:
     def __init__(self, name: str, host: str, port: int, cluster: str = "") -> None:
         self.name, self.host, self.port, self.cluster = name, host, port, cluster
         self.writer: asyncio.StreamWriter | None = None
-        self.waiting: dict[int, asyncio.Future[Any]] = {}
+        self.waiting: dict[int, asyncio.Future[Any]] = {}  # request number -> its answer, or None if the connection is dropped
         self.connecting: asyncio.Future[None] | None = None
         self.reading: asyncio.Future[None] | None = None
-        self.serial = 0
+        self.serial = 0  # the number of the last request
         self.heard = self.failed = -1.0
         self.answered: list[Callable[[dict[str, Any], float], None]] = []  # called with each answered message and its duration in seconds
 
@@ -54,6 +54,8 @@ class Peer:
         try:
             writer.write(self.request(message, number))
             await asyncio.wait({future}, timeout=max(0.0, end - time.monotonic()))
+            # If the peer answered other requests meanwhile, it is only slow and the connection stays. So does a connection
+            # that has already replaced the one used here.
             if not future.done():
                 if self.heard < sent and self.writer is writer:
                     self._drop()  # no data for the whole time: a new connection works as soon as the network does
@@ -104,6 +106,7 @@ class Peer:
                 future = self.waiting.get(number)
                 if future is not None and not future.done():
                     future.set_result(answer)
+        # The connection has ended. Leave a newer one alone.
         if self.writer is writer:
             self._drop()
 

@@ -35,7 +35,10 @@ class Failure(Exception):
 
 
 class QuorumRequest:
-    """A pending request to several replicas. It continues after enough have answered, until the deadline."""
+    """A pending request to several replicas. It continues after enough have answered, until the deadline.
+
+    `tasks` maps each replica's name to a task that returns its answer, or None if it gave none.
+    """
 
     def __init__(self, tasks: dict[str, asyncio.Task[Any]], deadline: float) -> None:
         self.tasks, self.deadline = tasks, deadline
@@ -48,7 +51,9 @@ class QuorumRequest:
                 return answers
             waiting = [task for task in self.tasks.values() if not task.done()]
             left = self.deadline - time.monotonic()
-            if len(answers) + len(waiting) < need or left <= 0:  # this node's own disk may hang, too
+            # Give up early if too few can still answer. The deadline is checked here too, because the call to this node's own
+            # replica has no timeout and its disk may hang.
+            if len(answers) + len(waiting) < need or left <= 0:
                 raise NoQuorum(f"{len(answers)} of the {need} replicas needed answered")
             await asyncio.wait(waiting, timeout=left, return_when=asyncio.FIRST_COMPLETED)
 
@@ -68,7 +73,11 @@ class QuorumRequest:
 
 
 class Replicas:
-    """This node's replica and those of its peers, by name; its own is called without a connection."""
+    """This node's replica and those of its peers, by name.
+
+    `me` is this node's name, and `local` calls its own replica without a connection. `reach` sends a message and retries until the
+    deadline; `once` makes a single attempt.
+    """
 
     def __init__(self, me: str, local: Callable[[dict[str, Any]], Awaitable[dict[str, Any]]], peers: dict[str, Peer]) -> None:
         self.me, self.local, self.peers = me, local, peers

@@ -39,17 +39,22 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         yield from ((list(stale), states) for stale, states in missed.items())
 
     async def wait(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
+        """Repair before the read answers: return once w replicas hold each merged state."""
         try:
+            # At least w answers are needed to tell whether w replicas already hold a state.
             answers = await asking.enough(max(plan.r, plan.w))
             asking.stop()
             silent = [name for name in plan.names if name not in answers]
             spare = len(answers) - plan.w  # number of replicas that may stay behind
+            # A state that more than `spare` of them lack is on fewer than w replicas, and needs `len(stale) - spare` more. It
+            # also goes to the replicas that did not answer, since any confirmation counts.
             late = [(stale, states) for stale, states in stale_groups(kind, answers, held) if len(stale) > spare]
             await asyncio.gather(*(repair(kind, states, [*stale, *silent], deadline).enough(len(stale) - spare) for stale, states in late))
         except NoQuorum as error:
             raise Failure(f"read, but not repaired: {error}", definite=True) from None
 
     def repair(kind: str, states: dict[str, Any], names: list[str], deadline: float) -> QuorumRequest:
+        """Start sending these states (key -> state) to the named replicas."""
         node.count("read repairs", len(states))
         if len(states) > 1:  # a single cell is sent as a normal write, which also works for other databases
             return node.replicas.ask(names, {"op": "join all", "kind": kind, "states": states}, deadline)
@@ -57,6 +62,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return node.replicas.ask(names, {"op": "join", "kind": kind, "key": key, "state": state}, deadline)
 
     async def later(asking: QuorumRequest, plan: Plan, kind: str, held: CellsOfAnswer, deadline: float) -> None:
+        """With probability `chance`, start a repair that the read does not wait for."""
         if random.random() >= chance:
             asking.stop()
             return

@@ -100,6 +100,7 @@ class QuorumClient:
         return await self._call({"op": command, **fields})
 
     async def _call(self, request: dict[str, Any], ext: Ext = None) -> Any:
+        """Send a request with its consistency level, and return the answer's value. With skew_refuse, check the node's clock first."""
         quorum_fields = {name: ext[name] for name in ("n", "r", "w", "level") if ext and name in ext}
         kind = "read_level" if request["op"] in READS else "write_level"
         if not quorum_fields and (level := self.access.options.get(kind)) and request["op"] not in ("dump", "status"):
@@ -109,8 +110,9 @@ class QuorumClient:
         return await self._exchange({**request, **quorum_fields})
 
     async def _check_node_clock(self, bound: float) -> None:
-        """Raise Definite if the node's clock is certainly wrong. Measure it anew unless the last answer showed that it may be right."""
+        """Raise Definite if the node's clock is certainly more than `bound` seconds off."""
         off = self.clock.offset(bound)
+        # Never refuse on an old measurement, since the clock may have been corrected. Every answer updates `self.clock`.
         if off is None or off.least() > bound:
             await self._exchange({"op": "time"})
             off = self.clock.offset(bound)
@@ -119,6 +121,7 @@ class QuorumClient:
             raise Definite(f"{says}: the request was not sent")
 
     async def _exchange(self, request: dict[str, Any]) -> Any:
+        """Send one request and return the answer's value. Raise Definite or Indefinite for an error, as the node classified it."""
         assert self.reader is not None and self.writer is not None, "open() comes first"
         self.serial += 1
         sent = time.monotonic()
@@ -185,7 +188,7 @@ class LockClient(QuorumClient):
         return name in self.tokens and bool(await self._call({"op": "holds", "name": name, "token": self.tokens[name]}))
 
     async def release(self, name: str, ext: Ext = None) -> None:
-        """Release the lock. After a refusal it is still ours, so the token is kept until then."""
+        """Release the lock. The token is forgotten only on success, since after a refusal the lock may still be ours."""
         if name not in self.tokens:
             raise Definite("not released: this client does not have the lock any more")
         await self._call({"op": "release", "name": name, "token": self.tokens[name]})
@@ -203,9 +206,10 @@ class LockClient(QuorumClient):
 
 
 class SessionClient(QuorumClient):
-    """A client for registers with session guarantees.
+    """A client for registers with session guarantees (node/sessions.py).
 
-    For each key it keeps the tags that the session read and wrote, and sends those that the guarantees need.
+    A tag is the version of a value. For each key, the session keeps the greatest tag that it has read ("saw") and written ("wrote"), and
+    sends those that the guarantees need.
     """
 
     async def read(self, key: str, ext: Ext = None) -> Any:
@@ -222,12 +226,17 @@ class SessionClient(QuorumClient):
         self._keep("wrote", key, answer["tag"])
 
     def _after(self, key: str, *wanted: tuple[str, str]) -> dict[str, Any]:
+        """Return the request's field "after": the greatest tag that an enabled guarantee needs, or {} if there is none.
+
+        Each of `rules` is (a guarantee, the tag that it needs: "saw" or "wrote").
+        """
         guarantees = self.access.options["sessions"].split("+")
         tags = [self._session().get(f"{kept} {key}") for guarantee, kept in wanted if guarantee in guarantees or "all" in guarantees]
         known = [tag for tag in tags if tag is not None]
         return {"after": max(known)} if known else {}
 
     def _keep(self, what: str, key: str, tag: Any) -> None:
+        """Remember the greatest tag of this key that the session "saw" or "wrote"."""
         held = self._session().get(f"{what} {key}")
         self._session()[f"{what} {key}"] = tag if held is None else max(held, tag)
 
@@ -245,6 +254,7 @@ class EventsClient(QuorumClient):
     async def add(self, name: str, element: Any, ext: Ext = None) -> None:
         """Append a deposit of this amount."""
         retries = self.access.options["retries"]
+        # All attempts share one id, by which the nodes recognise a repeat (node/idempotency.py).
         event = {"amount": element, **({"id": uuid.uuid4().hex} if retries == "keyed" else {})}
         end, attempt_timeout_s, unknown = time.monotonic() + self.access.timeout_s, FIRST_ATTEMPT_TIMEOUT_S, ""
         while True:
@@ -255,12 +265,16 @@ class EventsClient(QuorumClient):
             except (TimeoutError, Definite, Indefinite, OSError) as error:
                 if retries == "off":
                     raise
+                # Once any attempt has an unknown outcome, so has the whole op: a later definite failure does not show that the
+                # earlier attempt had no effect.
                 unknown = unknown if isinstance(error, Definite) else f"an attempt had no answer: {str(error) or type(error).__name__}"
+                # Stop when no time is left for another attempt. The error is definite only if every attempt's was.
                 if time.monotonic() + FIRST_ATTEMPT_TIMEOUT_S > end:
                     raise Indefinite(unknown) if unknown else error from None
                 attempt_timeout_s *= 2
                 await self._reconnect()
                 continue
+            # On a conflict the answer carries the account's current version, which the next attempt expects.
             self._keep(name, answer["version"])
             if answer["appended"]:
                 return

@@ -18,7 +18,10 @@ OPS_WITHOUT_CLOCK = frozenset({"read", "elements", "value", "siblings", "state",
 
 
 class NodeClock:
-    """What is known about the clock of the process at the other end of one connection."""
+    """What is known about the clock of the process at the other end of one connection.
+
+    `line` is our own timeline, a clock that never jumps (node/lines.py). `seen` is the best measurement of the node against it.
+    """
 
     def __init__(self) -> None:
         self.line = Timeline()

@@ -29,7 +29,13 @@ Settings = dict[str, Any]
 
 
 class Pattern(NamedTuple):
-    """A pattern's file and options, a function that returns its settings (None if it is off), and the kinds of cells that it needs."""
+    """A pattern that a run can switch on.
+
+    file      the module that implements it, without ".py"
+    options   the target's options that it adds
+    settings  returns the settings for its `install` from the target's options, or None if it is off; raises UsageError for bad options
+    kinds     the kinds of cells that it needs
+    """
 
     file: str
     options: Mapping[str, Option]
@@ -382,6 +388,8 @@ def pattern_config(opt: Options) -> dict[str, Any]:
     for pattern in PATTERNS:
         settings = pattern.settings(opt)
         if settings is not None and pattern.file not in MODE_FILES and opt["mode"] not in pattern.modes:
+            # Name the pattern's first option. A variant such as counters_naive has none, and is chosen by the option
+            # `counters`.
             named, mode = next(iter(pattern.options), pattern.file.partition("_")[0]), pattern.modes[0]
             raise UsageError(f"{named}={opt[named]} is for mode {mode}, not {opt['mode']}", way_out=f"-o mode={mode}, or leave {named} out")
         if settings is not None:

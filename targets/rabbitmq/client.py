@@ -156,6 +156,7 @@ class RabbitClient(Publisher):
         """Receive everything that the queue holds. Raise Definite if that takes longer than one call may."""
         _, queue = await self._prepare_queue(name)
         deadline = time.monotonic() + 0.75 * self.access.timeout_s
+        # Begin a whole read, unless the previous call ran out of time and left one to continue.
         if self._contents is None:
             try:
                 async with asyncio.timeout(0.5 * self.access.timeout_s):
@@ -166,6 +167,7 @@ class RabbitClient(Publisher):
             await self._release_on_error(self._contents.open(self.queues.requeued_counts.get(queue, 0)))
         contents = self._contents
         if not await self._release_on_error(contents.wait_until_complete(deadline)):
+            # Keep the read for the next call only while it makes progress.
             if not contents.has_grown():
                 self._release_contents()
             raise Definite(f"{len(contents.found)} messages came, and there are more")

@@ -151,7 +151,7 @@ class RabbitConnection:
             raise Indefinite(str(error)) from error
 
     async def consume(self, queue: str, came: Callable[[Message], None], offset: int | None = None) -> None:
-        """Pass all messages to the callback `came`, for a stream from `offset` on, with up to MAX_PREFETCH unacknowledged."""
+        """Pass all messages to `on_message`, for a stream from `offset` on, with up to MAX_PREFETCH unacknowledged."""
 
         def deliver(message: Any) -> None:
             came(Message(message.body, message.delivery.delivery_tag, (message.header.properties.headers or {}).get(OFFSET_HEADER)))
@@ -187,6 +187,7 @@ class RabbitConnection:
             self.abort()
             raise
         except Exception as error:  # the library re-raises whatever stopped its reader task
+            # A returned message leaves the channel usable. After any other error the connection is given up.
             if type(error).__name__ != "PublishError":
                 self.abort()
             raise classify_error(error) from error

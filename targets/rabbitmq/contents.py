@@ -1,8 +1,8 @@
 """Receives everything that a queue holds, either to remove it or only to read it.
 
 RabbitMQ cannot show a queue without delivering its messages. So the reader publishes an end marker and consumes until it arrives: queues
-are FIFO, so everything that was there before has then been delivered. Only one client of the run does this at a time (`Queues.reading`),
-because others would find the queue empty while this one may still requeue everything.
+are FIFO, so everything that was there before has then been delivered. Only one client of the run does this at a time
+(`QueueRegistry.read_locks`), because others would find the queue empty while this one may still requeue everything.
 """
 
 from __future__ import annotations
@@ -23,7 +23,10 @@ REQUEUE_WAIT_S = 0.5  # how long requeued messages may take to reappear in the q
 
 
 class QueueContents:
-    """A consumer of one whole queue. It has its own connection, because closing that requeues everything."""
+    """A consumer of one whole queue. `found` has the messages received so far, including end markers.
+
+    It has its own connection, because closing that requeues everything.
+    """
 
     def __init__(self, access: Access, queue: str) -> None:
         self.queue, self.found = queue, list[Message]()
@@ -33,7 +36,7 @@ class QueueContents:
         self._marker_arrived_at = 0.0  # 0: not yet
 
     async def open(self, held: int) -> None:
-        """Start consuming, after briefly waiting for the `held` elements that the previous reader requeued."""
+        """Start consuming, after briefly waiting for the `requeued_count` elements that the previous reader gave back."""
         await self._connection.open()
         until = time.monotonic() + REQUEUE_WAIT_S
         while await self._connection.count(self.queue) < held and time.monotonic() < until:

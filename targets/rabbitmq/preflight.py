@@ -120,7 +120,10 @@ def _describe_existing_data(queues: ApiResponse) -> str:
 
 
 def _find_destructive_faults(queues: ApiResponse, splits: bool, tick_s: float) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do. `splits`: a fault lasts long enough for nodes to consider each other down."""
+    """Return kind of fault -> the damage that it could do.
+
+    `tick_s` is net_ticktime, after which a node considers a silent one down. `may_split` means that a fault can last that long.
+    """
     found: dict[str, str] = {}
     if splits:
         reason = (

@@ -42,13 +42,17 @@ class StreamConsumer:
             self._stream = stream
 
     async def read(self, least: float) -> list[list[Any]]:
-        """Return [offset, value] for the messages that have arrived. Wait for `least` of them, or for all that are confirmed by now."""
+        """Return [offset, value] for the messages that have arrived.
+
+        Wait until there are `min_count` of them, or until all messages that were confirmed before this call have arrived.
+        """
         marker, found = MARKER_PREFIX + uuid.uuid4().hex.encode(), list[list[Any]]()
         if least:
             await self.connection.publish(self._stream, marker)
         async with asyncio.timeout(self.connection.timeout_s):
             while len(found) < least or not self._inbox.empty():
                 message = await self._inbox.get()
+                # Our marker has arrived, so there is nothing more to wait for. Markers of other reads are skipped.
                 if message.body == marker:
                     least = 0
                 elif not message.body.startswith(MARKER_PREFIX):
@@ -100,6 +104,7 @@ class StreamClient(Publisher):
         try:
             for topic, reader in self._readers.items():
                 await reader.start((await self._prepare_queue(topic))[1])
+            # First take what has arrived. If that is nothing, use markers to make sure that there is no more.
             return await self._read(0) or await self._read(1)
         except Definite as error:  # other readers have moved on, so this client must not poll again
             raise Indefinite(str(error)) from error

@@ -127,6 +127,7 @@ class Redis(Database):
         if self.opt["topology"] == "cluster" and (problem := await self._check_cluster(access)):
             return problem
         reply = await topology.ask(access, "ROLE")
+        # ROLE answers ["master", ...] or ["slave", host, port, state of the link, offset].
         return None if reply[0] == "master" or reply[3] == "connected" else f"a replica whose link is {reply[3]}"
 
     async def _check_sentinel(self, access: Access) -> str:

@@ -1,7 +1,7 @@
 """The Redis client: sets, registers, queues, ids, and transactions of lists.
 
 Like an application, it asks a Sentinel for the primary and writes there until an error. Reads also go to the primary; with reads=own each
-client reads from its own node, where replicas lag by design. The parameter `whom` chooses between these two connections: "primary" or
+client reads from its own node, where replicas lag by design. The parameter `route` chooses between these two connections: "primary" or
 "own". With wait=N a write is acknowledged when N replicas have it (WAIT); until then its outcome is unknown.
 
 A Lua script that fails has changed nothing, except for the one behind `transfer`.
@@ -126,6 +126,7 @@ class RedisClient(RedisObjects):
     async def _wait_for_replicas(self) -> None:
         if wanted := self.access.options["wait"]:
             try:
+                # WAIT takes milliseconds: half of the op's timeout.
                 acknowledged = await self._ask("primary", "WAIT", wanted, round(500 * self.access.timeout_s))
             except Definite as error:  # only the WAIT was refused, not the write before it
                 raise Indefinite(str(error)) from error
@@ -152,6 +153,7 @@ class RedisClient(RedisObjects):
 
     async def elements(self, name: str, ext: Ext = None) -> list[Any]:
         """Return all elements of a set."""
+        # Scan a large set. A small one, or one that changed during the scan, is read by one atomic SMEMBERS.
         found = await self._scan_set(KEY_PREFIX + name) if await self.ask_read("SCARD", name) > MAX_SMEMBERS_SIZE else None
         found = found or await self.ask_read("SMEMBERS", name)
         return list(msgspec.json.decode(f"[{','.join(found)}]"))  # one decode for what may be millions of elements

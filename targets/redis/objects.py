@@ -93,6 +93,7 @@ class RedisObjects(abc.ABC):
     async def balances(self, accounts: Sequence[str], ext: Ext = None) -> dict[str, int]:
         """Return the accounts' balances, read atomically."""
         first, *others = accounts
+        # `ask_read` adds the prefix to its first key only.
         found = await self.ask_read("MGET", first, *(KEY_PREFIX + account for account in others))
         return {account: int(value or 0) for account, value in zip(accounts, found, strict=True)}
 

@@ -165,7 +165,10 @@ async def _has_other_writers(primaries: list[Node], site: Site, options: Mapping
 
 
 def _find_destructive_faults(infos: InfoByNode, primaries: list[Node], writing: bool) -> dict[str, str]:
-    """Return kind of fault -> the damage that it could do to existing data."""
+    """Return kind of fault -> the damage that it could do to existing data.
+
+    `failover_loses_writes` means that other clients are writing, and that a fault can cause a failover.
+    """
     found: dict[str, str] = {}
     if any(infos[node.name].get("aof_enabled") != "1" for node in primaries):
         reason = "there is no append-only file: a server that comes back has its last snapshot, if it has one"

@@ -84,7 +84,7 @@ class ClusterClient(RedisClient):
             await self._get_connection("own")
 
     async def _get_connection(self, whom: str) -> RedisConnection:
-        """Return the connection for `whom`, which is "own" or a node's name, opening it if necessary."""
+        """Return the connection for `route`, which is "own" or a node's name, opening it if necessary."""
         if whom not in self._connections:
             node = self.access.node if whom == "own" else next(node for node in serving_nodes(self.access.site) if node.name == whom)
             access = self.access._replace(node=node)
@@ -102,6 +102,7 @@ class ClusterClient(RedisClient):
         return await self._find_owner(key) if self.access.options["reads"] == "primary" else "own"
 
     async def _route_write(self, words: Sequence[Any]) -> str:
+        # A command's key is its first argument, except in EVAL script numkeys key.
         return await self._find_owner(words[3] if words[0] == "EVAL" else words[1])
 
     async def _guard_memory(self, whom: str) -> None:
@@ -117,6 +118,7 @@ class ClusterClient(RedisClient):
             return await self._ask_node(whom, *words)
         if words[0] == "WAIT":
             return await self._ask_node(self._last_node, *words)
+        # An error clears the slot map, so the second attempt is routed by a fresh one.
         for last in (False, True):
             self._last_node = await self._route_write(words)
             try:

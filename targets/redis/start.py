@@ -26,6 +26,9 @@ PERSISTENCE_SETTINGS: Mapping[str, Mapping[str, str]] = {
     "snapshots": {"appendonly": "no", "save": "3600 1 300 100 60 10000"},  # Redis's own default
     "none": {"appendonly": "no", "save": '""'},
 }
+# Arguments: the data and configuration folders; the server and its cli; the primary's host and port; the line of INFO
+# that shows all replicas connected; then, for n1 of a Redis Cluster, the addresses from which it creates the cluster.
+# The file "whole" records that this setup is done, so that a restart skips it.
 START_SCRIPT = """data=$1 conf=$2 server=$3 cli=$4 primary=$5 port=$6 whole=$7; shift 7
 for file in redis sentinel; do
     [ ! -f "$conf/$file.conf" ] || [ -f "$data/$file.conf" ] || cp "$conf/$file.conf" "$data/$file.conf"

@@ -3,7 +3,7 @@
 PostgreSQL and MariaDB differ only in a few statements, in their libraries, and in which errors are definite.
 
 Like an application, a client connects to the primary and stays there until an error. With reads=any, read-only transactions go to the
-client's own node, which may be a replica. The parameter `whom` chooses between these two connections: "primary" or "own".
+client's own node, which may be a replica. The parameter `route` chooses between these two connections: "primary" or "own".
 
 Any error before COMMIT was sent is definite, because the server then rolls back. After a failed COMMIT the connection is dropped: the
 transaction may still be open, and MariaDB's next BEGIN would commit it.
@@ -99,7 +99,7 @@ class SqlClient(SqlObjects):
 
     @abstractmethod
     async def use_run_tables(self, connection: Connection, makes: bool) -> None:
-        """Point the connection at the run's tables. If `makes` is true, create those that are missing."""
+        """Point the connection at the run's tables. If `create_missing` is true, create those that are missing."""
 
     @abstractmethod
     async def begin(self, whom: str) -> None:
@@ -175,9 +175,9 @@ class SqlClient(SqlObjects):
 
     async def ask(self, whom: str, statement: str, *values: Any) -> Rows:
         """Execute a statement in the open transaction, or else on the "own" or the "primary" connection."""
-        if (
-            self._txn_connection is not None and self._txn_error
-        ):  # the server may have rolled back, and would commit this statement on its own
+        # After an error in a transaction, send nothing more: the server may have rolled back, and would commit this
+        # statement on its own.
+        if self._txn_connection is not None and self._txn_error:
             raise Definite(self._txn_error)
         connection = self._txn_connection or await self._get_connection(whom)
         if self.table_prefix:
@@ -205,6 +205,7 @@ class SqlClient(SqlObjects):
         except (Definite, Indefinite) as error:
             await self._roll_back(whom)
             raise Definite(str(error)) from error
+        # Cancelled, or a bug in the body: closing the connection makes the server roll back.
         except BaseException:
             await self._disconnect(whom)
             raise
@@ -214,6 +215,7 @@ class SqlClient(SqlObjects):
             await connection.ask("commit")
         except BaseException as error:
             await self._disconnect(whom)
+            # A read-only transaction has no effect, whether or not its COMMIT arrived.
             if isinstance(error, Indefinite) and not writes:
                 raise Definite(str(error)) from error
             raise

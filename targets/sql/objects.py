@@ -2,6 +2,14 @@
 
 Each uses one or two ordinary statements, and each exposes another way to lose or repeat an operation. Single statements are assumed to be
 atomic. Each database supplies its own way to take a row from a queue.
+
+A run's tables are created by each database's tables.py:
+
+    things        registers and counters (column `value`), and lists (column `items`: JSON values joined by commas)
+    members       the elements of sets
+    queued        the values in queues and stacks
+    locks         a row for each lock, with its latest fencing token
+    rows0, rows1  the rows of `insert_if_none`
 """
 
 from __future__ import annotations

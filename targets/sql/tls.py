@@ -25,7 +25,7 @@ CERTIFICATE_REJECTED_PHRASES = (
 
 
 def explain_tls_error(called: str, error: Exception, options: Mapping[str, Any]) -> AccessError | None:
-    """Return an error with a hint for the node named `called`, or None if TLS is not the cause."""
+    """Return an error with a hint for this node, or None if TLS is not the cause."""
     text, files = str(error).lower(), get_tls_files(options)
     if "has group or world access" in text:
         message, hint = f"libpq does not use the key {files.key}, which other users may read", f"chmod 600 {shlex.quote(files.key)}"

@@ -1,8 +1,9 @@
 """The ZooKeeper client: registers, and transactions that commit only if nothing that they read has changed.
 
-A register is a versioned znode. A transaction is a multi that checks the versions of everything that was read, so it is strictly
-serializable even if the reads were stale. A process that moves to another server never sees older data there than it has already seen, as
-with the libraries that applications use.
+A register is a versioned znode (a node of ZooKeeper's tree). A transaction is a multi, an atomic batch of requests, that checks the
+versions of everything that was read. So it is strictly serializable even if the reads were stale. A process that moves to another server
+never sees older data there than it has already seen, as with the libraries that applications use: it passes on its latest zxid, the number
+by which ZooKeeper orders all writes.
 
 With reads=quorum a write precedes each read: once it is acknowledged, the server has all earlier writes. With reads=sync the server only
 catches up with the node that it believes to be the leader, which may have been replaced.
@@ -237,6 +238,7 @@ class _OptimisticTransaction:
         while True:
             value, version = await self._client.read_versioned(key)
             if version >= 0:
+                # Keep the version of the first read: if a second one sees a newer value, the commit must fail.
                 self._versions.setdefault(key, version)
                 return value
             await self._client.ensure_exists(key, UNWRITTEN)
@@ -251,6 +253,7 @@ class _OptimisticTransaction:
 
     async def build_commit_requests(self) -> list[tuple[Any, ...]]:
         """Return the requests of the commit: a version check for each key that was only read, and the writes."""
+        # A key that is written without being read needs a znode too. Its write uses version -1, which matches any.
         for key in self._writes.keys() - self._versions.keys() - self._client.created:
             await self._client.ensure_exists(key, UNWRITTEN)
         path = self._client.path

@@ -62,7 +62,7 @@ def load_library() -> Any:
 class ZookeeperConnection:
     """A session. `ask` raises Refused or Definite if the request certainly had no effect, and Indefinite if that is unknown.
 
-    `last_zxid` (the argument `seen`) is the latest transaction id that this client has seen on any server.
+    `last_zxid` is the latest transaction id that this client has seen on any server. It starts at the argument `seen`.
     """
 
     def __init__(self, address: tuple[str, int], options: Mapping[str, Any], timeout_s: float, seen: int = 0) -> None:
@@ -77,6 +77,7 @@ class ZookeeperConnection:
         handler = importlib.import_module("kazoo.handlers.threading").SequentialThreadingHandler()
         connect = handler.create_connection
 
+        # kazoo would retry a failed connect silently. Report the first error, so that `open` fails at once.
         def connect_and_report(*words: Any, **named: Any) -> Any:
             try:
                 return connect(*words, **named)

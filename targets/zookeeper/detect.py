@@ -38,5 +38,6 @@ def detect_zookeeper(container: Container) -> Instance | None:
     options: dict[str, Any] = {"fsync": False} if NO_FSYNC_FLAG in argv else {}
     for tick_time_var, sync_limit_var in TICK_VARS:
         if container.env.get(tick_time_var, "").isdigit() and container.env.get(sync_limit_var, "").isdigit():
+            # T: the failover time in seconds
             options["T"] = compute_failover_s(int(container.env[tick_time_var]), int(container.env[sync_limit_var]))
     return Instance("ZooKeeper", ports={"client": port}, options=options)

@@ -6,6 +6,9 @@ The number of a sequential znode is larger than all before it, and without delet
 A lock belongs to the client with the lowest znode, and each other client waits for the znode before its own. For the workload `lock` these
 znodes are ephemeral: they vanish with their owner's session, so another client may get the lock while the owner still believes that it
 holds it. For `mutex` they stay until the lock is released, because a mutex must not be lost.
+
+Each change of a watched key is logged as a sequential child of CHANGES_ZNODE, in the same multi. Its revision is that child's number plus
+one. A watch reads this log, or the copy in SUMMARY_ZNODE if it is far behind.
 """
 
 from __future__ import annotations
@@ -149,6 +152,8 @@ class ZookeeperObjects(abc.ABC):
         """Wait until no znode precedes ours. Return False if that takes too long."""
         own_number, deadline = sequence_number(path), asyncio.get_running_loop().time() + LOCK_WAIT_SHARE * self.timeout_s
         while predecessors := [child for child in await self._list_children(name) if sequence_number(child) < own_number]:
+            # Watch only the nearest predecessor. Once it is gone, list again: it may have given up while an earlier one still
+            # holds the lock.
             changed = asyncio.Event()
             if (
                 await self.ask("exists", f"{self.path(name)}/{max(predecessors, key=sequence_number)}", watch=make_event_watcher(changed))
@@ -193,12 +198,14 @@ class ZookeeperObjects(abc.ABC):
             value, version = await self.read_versioned(guarded)
         await asyncio.sleep(CRITICAL_SECTION_S)
         next_value = int(value) + 1
+        # The check fences the write: it fails if our lock znode is gone. The version makes a stale read fail too.
         await self.multi([("check", self._held[name].path, 0), ("set_data", self.path(guarded), str(next_value).encode(), version)])
         return next_value
 
     async def put(self, key: str, value: Any, ext: Ext = None) -> Result:
         """Write a key and log the change, in one multi."""
         data = json.dumps(value).encode()
+        # Set the znode, or create it if it is missing. If another client changes that in between, start again.
         while True:
             for request in (("set_data", self.path(key), data), ("create", self.path(key), data)):
                 revision = await self._apply_and_log(request, {"key": key, "kind": "put", "value": value})
@@ -214,6 +221,7 @@ class ZookeeperObjects(abc.ABC):
         text = json.dumps(event)
         for name in {CHANGES_ZNODE, SUMMARY_ZNODE} - self.created:
             await self.ensure_exists(name)
+        # The arguments are path, data, ACL, ephemeral and sequential.
         log_entry = ("create", f"{self.path(CHANGES_ZNODE)}/{SEQUENTIAL_PREFIX}", text.encode(), None, False, True)
         summary_entry = ("create", f"{self.path(SUMMARY_ZNODE)}/{encode_name(text)}", b"", None, False, True)
         try:
@@ -236,6 +244,7 @@ class ZookeeperObjects(abc.ABC):
             # While every requested change exists, the watch is behind, so it doubles the number that it reads at once.
             read_ahead = 2 * read_ahead if len(events) == read_ahead else 1
             appeared = asyncio.Event()
+            # `exists` checks and sets the watch in one step, so a change that appears just now is not missed.
             if not events and await self.ask("exists", self._change_path(revision), watch=make_event_watcher(appeared)) is None:
                 await appeared.wait()
 

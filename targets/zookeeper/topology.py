@@ -132,7 +132,7 @@ async def _get_children_and_stat(connection: ZookeeperConnection, path: str) -> 
 async def walk_tree(connection: ZookeeperConnection, path: str, most: int = 0) -> dict[str, Any]:
     """Return path -> stat for a subtree, parents first. The stat is None for a znode that may not be read.
 
-    The walk stops after the level at which `most` znodes have been found; 0 means no limit.
+    The walk stops after the level at which `max_znodes` have been found; 0 means no limit.
     """
     found: dict[str, Any] = {}
     level = [path]

@@ -1,5 +1,8 @@
 """The application of order_service: it sells items stored in three plain Redis servers, and provides all consistency itself.
 
+An offer is a number of units of one item, on sale until a closing time; these two values are its terms. An order takes one unit, and has a
+text that its customer may change. The databases store an offer as a set of immutable entries (offer.py).
+
 It shows the patterns of distributed databases in an application's own code, as a client of independent databases. These files are copied to
 the node together with `quorum_runtime`, which supplies the server, quorums, consistency levels, timestamps, hinted handoff and read repair.
 The program is thus a quorum_store node without a replica of its own. It needs only the standard library.

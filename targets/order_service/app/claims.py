@@ -1,11 +1,15 @@
-"""Unique claims: a unit belongs to the order whose name a majority of the databases stores for it, and a stored name never changes.
+"""Unique claims: a unit of an offer (offer.py) belongs to the order whose name a majority of the databases stores for it.
 
-Independent databases cannot agree on who was first. But a majority of write-once keys (SET NX) can name only one order, because any two
-majorities share a database. The databases must not lose data (appendfsync always): one that restarts without a claim would accept another.
+To claim a unit, an order writes its name to a write-once key (SET NX) in every database. Independent databases cannot agree on who was
+first. But only one name can be in a majority of them, because any two majorities share a database. The databases must not lose data
+(appendfsync always): one that restarts without a claim would accept another.
 
-Concurrent orders may all end up without a majority. Once every database has answered and no order has one, none ever will, so all withdraw
-and the next round uses new keys. Until then no order may continue: if a database is down, such a unit waits for it. An order that cannot
-find out whether it has the unit is refused, and the unit may stay claimed and unsold. But no unit is ever sold twice.
+Concurrent orders may split the databases so that none has a majority. Once every database has answered with such a split, it can never
+change, so all orders move on to the next round, which uses new keys. Until then no order may move on: if a database is down, such a unit
+waits for it. An order that cannot find out whether it has the unit is refused, and the unit may stay claimed and unsold. But no unit is
+ever sold twice.
+
+An offer's terms (its number of units and closing time, as JSON) are claimed in the same way.
 
 Source: the write-once registers of Paxos acceptors (Lamport: Paxos made simple, 2001), with one ballot and no leader.
 """
@@ -35,7 +39,10 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         raise Failure(f"{offer} is sold out", definite=True)
 
     async def claim_terms(offer: str, terms: str, deadline: float) -> str:
-        """Return the offer's permanent terms, which are these if it had none. A Failure is indefinite: they may have been stored."""
+        """Propose these terms for the offer, and return the terms that won.
+
+        A Failure is indefinite, because the proposed terms may have been stored.
+        """
         try:
             return await claim(f"{offer}/terms", terms, deadline)
         except Failure as failure:
@@ -43,10 +50,12 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def claim(unit: str, order: str, deadline: float) -> str:
         """Claim the unit and return its permanent owner, which is this order if it had none."""
+        # Every claimant begins at round 0 and passes only rounds that nobody can win, so all stop at the same round.
         for claim_round in count():
             place = f"claim/{unit}/{claim_round}"
             commands = [["SET", place, order, "NX"], ["GET", place]]
             asking = node.replicas.ask(databases, {"op": "commands", "commands": commands}, deadline)
+            # Wait for a majority of answers, and then for one more at a time, until one name has a majority.
             for answers in range(majority(len(databases)), len(databases) + 1):
                 try:
                     claimants = [answer["replies"][1] for answer in (await asking.enough(answers)).values()]
@@ -55,6 +64,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 first, votes = Counter(claimants).most_common(1)[0]
                 if votes >= majority(len(databases)):
                     return str(first)
+            # All databases have answered and no name has a majority. The keys never change, so this round has no winner.
             node.count("claims withdrawn")
         raise AssertionError("rounds never end")
 

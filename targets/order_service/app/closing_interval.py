@@ -17,8 +17,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Close offers by the interval."""
 
     def closed(closes: float) -> str:
-        """Return why the offer takes no more orders, or "" while it does."""
-        true = node.shared["time"]()
+        """Return why an offer that ends at the time `closes` takes no more orders, or "" while it does."""
+        true = node.shared["time"]()  # the interval that contains true time
         if true is None:
             return "too few databases have reported their time"
         latest = true.high

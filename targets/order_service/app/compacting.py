@@ -1,7 +1,7 @@
 """The part that both compactions share: it checks the offers that were written to, and removes the entries that the caller chooses.
 
-Readers use only the version of a text with the greatest tag. compaction.py and compaction_hasty.py differ only in when older versions may
-be removed.
+Each change of an order's text is a version: an entry ["changed", order, text, tag] of the offer (offer.py). Readers use only the version
+with the greatest tag. compaction.py and compaction_hasty.py differ only in when older versions may be removed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from splitbrain.targets.quorum_runtime.node import Node
 from .report import fetch_checksums
 
 ROUND_TIMEOUT_S = 2.0
-State = dict[str, list[Any]]  # a database's copy of an offer: text of an entry -> the entry
+State = dict[str, list[Any]]  # a database's copy of an offer: JSON of an entry -> the entry
 
 
 def union_of(states: list[State]) -> State:
@@ -25,12 +25,14 @@ def union_of(states: list[State]) -> State:
 
 
 def superseded(states: list[State]) -> set[str]:
-    """Return the entries (as texts) in any of these copies that are older than a version that all copies have."""
+    """Return the JSON of each version, in any of these copies, that is older than a version of the same order that all copies have."""
+    # For each order, find the greatest tag among the versions that every copy has.
     newest: dict[str, list[Any]] = {}
     for text in set.intersection(*(set(state) for state in states)):
         if states[0][text][0] == "changed":
             _, order, _, tag = states[0][text]
             newest[order] = tag if order not in newest else max(newest[order], tag)
+    # Any version below that tag is obsolete, whichever copy has it.
     changes = [(text, entry) for text, entry in union_of(states).items() if entry[0] == "changed"]
     return {text for text, (_, order, _, tag) in changes if order in newest and tag < newest[order]}
 
@@ -38,7 +40,7 @@ def superseded(states: list[State]) -> set[str]:
 def compact_periodically(node: Node, interval_s: float, old: Callable[[list[State]], set[str]]) -> None:
     """Periodically compact the offers for which this instance sent entries.
 
-    `old` gets the copies of the databases that answered, and returns the entries to remove.
+    `select_obsolete` gets the offer's copies from the databases that answered, and returns the entries to remove.
     """
     touched: set[str] = set()
     databases = list(node.replicas.peers)
@@ -53,6 +55,7 @@ def compact_periodically(node: Node, interval_s: float, old: Callable[[list[Stat
         end = time.monotonic() + ROUND_TIMEOUT_S
         answers = await node.replicas.ask(databases, {"op": "get", "kind": "gset", "key": offer}, end).all()
         copies = [answer["state"] for answer in answers.values()]
+        # Check the offer again in the next round, until all databases answer and none has an old version.
         if superseded([union_of(copies)]) or len(copies) < len(databases):
             touched.add(offer)  # the removal may not arrive, the new version is not everywhere yet, or a database is down
         if obsolete := old(copies):
@@ -62,7 +65,7 @@ def compact_periodically(node: Node, interval_s: float, old: Callable[[list[Stat
     async def mark_all() -> None:
         """Mark all offers at the start, since the instance that sent an offer's last entries may have been killed."""
         while not (found := await fetch_checksums(node)):
-            pass  # no database answered within REPORT_S
+            pass  # no database answered within REPORT_TIMEOUT_S
         touched.update(offer for held in found.values() for offer in held)
 
     async def run_forever() -> None:

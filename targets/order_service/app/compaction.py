@@ -20,6 +20,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Compact every `settings["interval"]` seconds."""
 
     def old(copies: list[State]) -> set[str]:
+        """Return the entries to remove: none unless every database has answered."""
         return superseded(copies) if len(copies) == len(node.replicas.peers) else set()
 
     compact_periodically(node, float(settings["interval"]), old)

@@ -26,6 +26,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def fetch_with_digests(plan: Plan, kind: str, key: str, deadline: float) -> Any:
         if kind != "gset":
             return await fetch(plan, kind, key, deadline)
+        # Ask for the checksums first, so that they are computed while the data is read.
         commands = [["EVAL", f"{CHECKSUM_FUNCTION} return sum(KEYS[1])", 1, f"gset/{key}"]]
         asking = node.replicas.ask(databases, {"op": "commands", "commands": commands}, deadline)
         state = await fetch(plan, kind, key, deadline)
@@ -35,6 +36,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             raise Failure(f"the answer may be incomplete: {error}", definite=True) from None
         if {answer["replies"][0] for answer in answers.values()} == {digest(state)}:
             return state
+        # Some database of the majority holds other entries than those read, so read again and merge a majority's.
         node.count("reads that found databases apart")
         return await fetch(Plan(databases, [], majority(len(databases)), plan.w), kind, key, deadline)
 

@@ -22,8 +22,9 @@ class Entries:
         self.node = node
 
     async def write(self, offer: str, order: str, text: Any, found: Offer, deadline: float) -> None:
-        """Add a version that follows the one in `found`."""
+        """Add a version of the order's text that follows the one in `current`, the offer as just read."""
         node = self.node
+        # `texts[order]` is (tag, text), and a tag begins with its timestamp.
         if order in found.texts:
             node.stamps.observe(found.texts[order][0][0])
         tag = node.cells.new_tag(node.stamps.next())

@@ -71,9 +71,12 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         name, units, closes = require_fields(message, offer=str, units=int, closes=float)
         if not 0 <= units <= MAX_UNITS:
             raise node.refusal(f"an offer has up to {MAX_UNITS} units, not {units!r:.20}")
+        # Only NaN differs from itself.
         if closes != closes:
             raise node.refusal("an offer's end must be a time, not NaN")
         found = await shop.read(name, deadline)
+        # The terms that count are the existing ones, or else those that win among concurrent requests. Repeating a request
+        # with the same terms succeeds.
         if found is not None:
             terms = [found.units, found.closes]
         else:
@@ -90,6 +93,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             if why := node.shared["closed"](found.closes):
                 raise Failure(f"{name} is over: {why}", definite=True)
             found.placed[buyer] = await node.shared["selling"](name, buyer, found, deadline)
+        # A retry writes too: the first attempt may have reached fewer than w databases.
         await shop.write(name, found.entries(buyer), deadline)
         return found.placed[buyer]
 

@@ -37,13 +37,13 @@ async def fetch_checksums(node: Node) -> dict[str, dict[str, str]]:
     answers = await node.replicas.ask(list(node.replicas.peers), message, time.monotonic() + REPORT_TIMEOUT_S).all()
     found = {}
     for name, answer in answers.items():
-        flat = answer["replies"][0]
+        flat = answer["replies"][0]  # [key, checksum, key, checksum, ...], where a key is "gset/OFFER"
         found[name] = {redis_key.partition("/")[2]: value for redis_key, value in zip(flat[::2], flat[1::2])}
     return found
 
 
 def differing_offers(found: dict[str, dict[str, str]]) -> list[str]:
-    """Return the offers whose checksums differ between these databases."""
+    """Return the offers whose checksums differ between databases, given the result of `fetch_checksums`."""
     offers = sorted({offer for checksums in found.values() for offer in checksums})
     return [offer for offer in offers if len({checksums.get(offer) for checksums in found.values()}) > 1]
 

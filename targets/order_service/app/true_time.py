@@ -4,9 +4,11 @@ A clock does not show its own error, but a round trip bounds it: the server read
 the local monotonic clock, which cannot be set, extends that reading.
 
 There are four clocks, the databases' and this machine's, and three must be right when this instance starts. Times on which fewer agree are
-ignored (intervals.py), and unless three agree the time is unknown. A clock that jumps later is ignored; after a correction it counts again
-once a hundred times the jump has passed. If three clocks have jumped, this machine may have been suspended together with its monotonic
-clock, so the time is unknown then too.
+ignored (intervals.py), and unless three agree the time is unknown.
+
+One sample is kept for each clock. If the clock jumps later, its new readings contradict that sample and are ignored. The sample's
+uncertainty grows by DRIFT, so a clock that was corrected by one second counts again after about a hundred seconds. If three clocks seem to
+have jumped, this machine may have been suspended together with its monotonic clock, so the time is unknown then too.
 
 Source: Marzullo, Owicki: Maintaining the time in a distributed system, PODC 1983; Corbett et al.: Spanner, OSDI 2012, section 3.
 """
@@ -29,7 +31,7 @@ DRIFT = 0.01  # a clock that is being corrected runs faster or slower: a virtual
 
 
 class Sample(NamedTuple):
-    """A reading of a server's clock, taken between the moments `sent` and `received` of our monotonic clock."""
+    """A reading `server` of a server's clock, taken between the moments `sent` and `received` of our monotonic clock."""
 
     server: float
     sent: float
@@ -38,6 +40,7 @@ class Sample(NamedTuple):
     def at(self, now: float) -> Interval:
         """Return the bounds on that clock's time at the monotonic time `now`, in seconds since 1970."""
         error = CLOCK_TOLERANCE_S + DRIFT * (now - self.sent)
+        # Since the reading, at least `now - received` and at most `now - sent` seconds have passed.
         return Interval(self.server + now - self.received - error, self.server + now - self.sent + error)
 
 
@@ -48,6 +51,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     need = majority(len(node.replicas.peers) + 1)
 
     def record_sample(name: str, new: Sample) -> None:
+        """Keep the more precise of a clock's old and new sample. If they contradict each other, keep the old one and note a jump."""
         old = samples.setdefault(name, new)
         if not samples_agree(old, new):
             jumped.add(name)
@@ -57,6 +61,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             samples[name] = new
 
     def now() -> Interval | None:
+        # Sample this machine's wall clock like a server's, between two monotonic readings.
         before, own = time.monotonic(), time.time()
         at = time.monotonic()
         record_sample(node.name, Sample(own, before, at))

@@ -49,7 +49,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def put(message: Message, value: Any, deleted: bool, deadline: float) -> None:
         key = message["key"]
         names = replicas_of(key, message)
+        # Phase 1: learn the greatest tag of a majority, which is at least that of every completed write.
         greatest, _ = await majorities.query(names, "lww", key, deadline)
+        # Phase 2: store under a greater tag. A state is [tag, value, deleted], and a tag begins with its number.
         tag = node.cells.new_tag(greatest[0][0] + 1)
         await majorities.store(names, 0, "lww", key, kind_lww.write(tag, value, deleted), deadline, len(names))
 
@@ -62,6 +64,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         key = message["key"]
         names = replicas_of(key, message)
         state, holders = await majorities.query(names, "lww", key, deadline)
+        # The state may come from an unfinished write. Unless a majority holds it, a later read could return an older value.
         await majorities.write_back(names, holders, "lww", key, state, deadline)
         return kind_lww.show(state)
 
@@ -69,6 +72,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         name = message["name"]
         names = replicas_of(name, message)
         state, holders = await majorities.query(names, "gset", name, deadline)
+        # Unlike for a register, writing back is not enough: a replica merges the union with adds that arrived meanwhile,
+        # and then holds a different state. So query again until a majority answers identically.
         while len(holders) < majority(len(names)):
             if time.monotonic() > deadline:
                 raise Failure("the set kept changing: no majority held the same state", definite=True)
@@ -86,7 +91,7 @@ class Majorities:
         self.node = node
 
     async def write_back(self, names: list[str], holders: set[str], kind: str, key: str, state: Any, deadline: float) -> None:
-        """Write the state that a read has found back, until a majority holds it."""
+        """Send the state that a read has found to the replicas that are not among its `holders`, until a majority holds it."""
         others = [name for name in names if name not in holders]
         try:
             await self.store(others, len(holders), kind, key, state, deadline, len(names))
@@ -106,7 +111,10 @@ class Majorities:
         return state, {name for name, answer in answers.items() if answer["state"] == state}
 
     async def store(self, names: list[str], stored: int, kind: str, key: str, state: Any, deadline: float, of: int) -> None:
-        """Send the state to `names`, and return when a majority of `of` replicas holds it, counting the `stored` that already do."""
+        """Send the state to `replicas`, and return when a majority of all `replica_count` replicas holds it.
+
+        `already_stored` other replicas hold it already. A failure is indefinite.
+        """
         need = majority(of) - stored
         if need <= 0:
             return

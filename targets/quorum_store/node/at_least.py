@@ -31,6 +31,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             left = deadline - time.monotonic()
             if left <= 0:
                 raise Failure(f"the read model is at version {answer['version']}, not yet at {wanted}", definite=True)
+            # Sleep until the read model changes for any account, then look again.
             change: asyncio.Future[None] = asyncio.get_running_loop().create_future()
             node.projection.waiting.append(change)
             await asyncio.wait({change}, timeout=left)

@@ -3,10 +3,12 @@
 Replicas that receive writes one by one may show an answer before its question: each key is correct, but not their combination. This pattern
 prevents that, although a single node answers each request, even in a partition.
 
-Each write carries a vector clock that covers everything its session had read or written. A node sends a peer everything that the peer lacks
-as one atomic change (`Cells.join_all`); its own data has no gaps, so afterwards the peer's has none either. A new tag exceeds every tag on
-this node, so a write wins over any write of its key that it knew about. A client sends the clock of everything it has seen ("after"), and a
-node that is behind waits until it has caught up.
+Each write carries a vector clock that covers everything its session had read or written; a cell's state is [tag, value, clock]
+(kind_causal.py). The invariant is that a node's data has no gaps: with each write, it has all writes that this one depends on. A node sends
+a peer everything that the peer lacks as one atomic change (`Cells.join_all`), so afterwards the peer's data has no gaps either.
+
+A new tag exceeds every tag on this node, so a write wins over any write of its key that it knew about. A client sends the clock of
+everything it has seen ("after"), and a node that is behind waits until it has caught up.
 
 Source: Lamport: Time, clocks, and the ordering of events, CACM 1978; Lloyd, Freedman, Kaminsky, Andersen: Don't settle for eventual (COPS),
 SOSP 2011; Ladin et al.: Lazy replication, TOCS 1992.
@@ -50,6 +52,7 @@ class Progress:
             return
         tag, _, clock = self.node.cells.get(kind, key)
         self.seen, self.newest, self.count = merge_clocks(self.seen, clock), max(self.newest, tag[0]), self.count + 1
+        # Reinsert the key at the end, so that `changes` stays sorted by change number.
         self.changes.pop(key, None)
         self.changes[key] = self.count
         waiting, self.waiting = self.waiting, []
@@ -58,8 +61,9 @@ class Progress:
                 future.set_result(None)
 
     def changed_since(self, count: int, known: dict[str, int]) -> dict[str, Any]:
-        """Return the cells that changed after change number `count` and contain something that `known` does not cover."""
+        """Return the cells that changed after change number `count`, except those that the peer's vector clock `known` covers."""
         states = {}
+        # Newest first, so the loop can stop at the first change that was already sent.
         for key in reversed(self.changes):
             if self.changes[key] <= count:
                 break
@@ -79,7 +83,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     """Add read {key, after} -> {"value", "clock"} and write {key, value, after} -> {"clock"}. They take no n, r, w or level."""
     progress = Progress(node)
     known: dict[str, dict[str, int]] = {name: {} for name in node.replicas.peers}  # the last reported progress of each other node
-    issued = 0
+    issued = 0  # this node's entry in the vector clock of its latest write
 
     async def wait_for_session(message: Message, deadline: float) -> dict[str, int]:
         """Wait until this node has everything the session has seen."""
@@ -102,13 +106,16 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         nonlocal issued
         key, value = text_field(message, "key", node), message["value"]
         after = await wait_for_session(message, deadline)
-        issued = max(issued, progress.seen.get(node.name, 0)) + 1  # the log keeps the order of these numbers
+        # `issued` covers writes that are not on disk yet, and `progress.seen` those from before a restart. There is no
+        # await from here to the log's queue, so writes are applied in the order of their numbers.
+        issued = max(issued, progress.seen.get(node.name, 0)) + 1
         clock = {**after, node.name: issued}
         tag = node.cells.new_tag(max(node.stamps.next(), progress.newest + 1))
         await node.cells.join("causal", key, [tag, value, clock])
         return {"clock": clock}
 
     async def changes(message: Message, deadline: float) -> Message:
+        """Apply the cells that a peer sent, all at once, and answer with this node's vector clock."""
         validate_clock(message["seen"])
         for key, state in message["states"].items():
             node.cells.check("causal", key, state)
@@ -118,8 +125,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def replicate_to(name: str) -> None:
         """Keep one peer up to date."""
-        sent_upto = -1  # the first message only asks for the peer's progress
+        sent_upto = -1  # the last change that the peer has; at -1 the message only asks for the peer's progress
         while True:
+            # Note the change number together with the states: changes during the send belong to the next message.
             upto, states = progress.count, {} if sent_upto < 0 else progress.changed_since(sent_upto, known[name])
             if sent_upto < 0 or states:
                 message = {"op": "changes", "from": node.name, "seen": progress.seen, "states": states}
@@ -129,6 +137,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 except (Unreachable, KeyError):  # cut off, or the peer refused and logged the reason
                     await asyncio.sleep(RETRY_DELAY_S)
                     continue
+            # After the first message the peer's clock is known, so go through all changes from the beginning.
             sent_upto = 0 if sent_upto < 0 else upto
             if sent_upto == progress.count:
                 await progress.wait_for_change(IDLE_S)

@@ -41,6 +41,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             """Do nothing: the timestamps of visible writes have already passed."""
 
     async def until_passed(kind: str, key: str, state: Any, deadline: float) -> None:
+        """Wait until the write's timestamp has passed on every clock. Raise a definite Failure if that is after the deadline."""
         if kind != "lww":
             return
         stamp = state[0][0]

@@ -1,11 +1,14 @@
 """Background compaction: from time to time the log is closed, its final states are written as a segment, and segments are merged.
 
+A segment is an immutable file with a table of cells and their states (segments.py). The manifest is a file that names the segments and the
+first log that are live, that is, needed for recovery.
+
 A log that only grows fills the disk and makes each start slower. All states are also in memory (cells.py), so reads use no segment. The
 steps are ordered so that a crash at any point loses nothing; the tests stop at each of them:
 
 1. Create a new log and sync its name. The next entries go there.
 2. Write the closed log's cells as a segment, and sync its content and name.
-3. Sync a manifest that names the live segments and the first live log, and rename it over the old one.
+3. Sync a new manifest, and rename it over the old one.
 4. Remove the files that the manifest no longer names. After a crash the next start does that, including partial segments.
 
 Source: O'Neil et al.: The log-structured merge-tree, 1996; Chang et al.: Bigtable, OSDI 2006, section 5.3.
@@ -49,16 +52,16 @@ def start_compaction(node: Node, log: Compaction, every: float) -> None:
 
 
 class Compaction(Log):
-    """A log with older states in segments. `changed`: cells whose current state is in no segment."""
+    """A log whose older entries have been replaced by segments."""
 
     def __init__(self, cells: Cells) -> None:
         super().__init__(cells.log.disk, self.note, cells.log.fsync)
         self.cells = cells
-        self.changed: dict[CellId, None] = {}
-        self.segments: dict[str, int] = {}  # name -> cells in it, oldest first
+        self.changed: dict[CellId, None] = {}  # ordered set of the cells whose current state is in no segment
+        self.segments: dict[str, int] = {}  # name -> number of cells in it, oldest first
         self.number = self.size = 0  # the greatest number in a file's name; bytes of the log
-        self.rotation: asyncio.Future[Table] | None = None
-        self.next = ""
+        self.rotation: asyncio.Future[Table] | None = None  # set while a switch of logs waits for the current write
+        self.next = ""  # the name of the log to switch to
         self.foreign = False  # the log has cells of patterns that are now off
 
     def note(self, entry: Entry) -> None:
@@ -72,23 +75,29 @@ class Compaction(Log):
         """Read the segments that the manifest names and the logs after them, and remove all other files. Raise `CorruptData`."""
         self.disk.sync_names()  # the manifest's name must be synced before files that it no longer names are removed
         names = self.disk.names()
+        # The manifest decides what is live: its segments, and all logs from `first_log` on. There are several logs if a crash
+        # interrupted a compaction.
         segments, first = self.manifest() if MANIFEST in names else ([], LOG)
         logs = sorted((name for name in names if name.startswith(LOG) and _number(name) >= _number(first)), key=_number)
         if not logs and MANIFEST not in names:
             logs = [first]  # the first start
         elif first not in logs:
             raise CorruptData(f"{self.disk.folder}/{first} is missing, but the manifest names it")
+        # Everything else is left over from an interrupted compaction: its inputs or its unfinished output.
         for name in names:
             if name.startswith((LOG, "segment", MANIFEST)) and name not in (MANIFEST, *segments, *logs):
                 self.disk.remove(name)
         self.number = max(map(_number, [*segments, *logs]))
+        # Restore the segments' states. They bypass `note`, since these cells need not be written to a segment again.
         tables = [self.load(name) for name in segments]
         self.segments = {name: len(table) for name, table in zip(segments, tables)}
         table = merge_tables(tables, oldest=True)
         for cell, state in table.items():
             self.cells.apply([*cell, state])
+        # Replay the logs, oldest first. Appending nothing creates the log at the first start.
         self.disk.append(logs[-1], b"")
         found = [self.replay(name) for name in logs]
+        # A log is synced before the next one gets entries, so a crash cannot leave entries after a torn end.
         torn = [number for number, (_, removed_bytes) in enumerate(found) if removed_bytes]
         if torn and any(entries for entries, _ in found[torn[0] + 1 :]) and self.fsync == "always":
             raise CorruptData(f"{self.disk.folder}/{logs[torn[0]]} has an incomplete end, but a later log has entries")
@@ -156,6 +165,8 @@ class Compaction(Log):
         """Turn the closed logs into a segment; then merge the newest segments if there are many of similar size."""
         closed = [name for name in self.disk.names() if name.startswith(LOG) and _number(name) < _number(log)]
         self.replace(closed, self.kept(table), log)
+        # Collect segments from the newest backwards, and stop at one that is more than twice as large as those collected.
+        # Only adjacent segments are merged, which keeps their order of age.
         newest: list[str] = []
         for name in reversed(self.segments):
             if newest and self.segments[name] > 2 * sum(self.segments[other] for other in newest):
@@ -170,16 +181,20 @@ class Compaction(Log):
         return table
 
     def replace(self, old: list[str], table: Table, log: str) -> None:
-        """Replace old logs or segments with a segment of this table, in a crash-safe order."""
+        """Replace the `old` logs or segments with a segment of this table, in a crash-safe order. `log` is the first live log."""
+        # Write the segment. Until a manifest names it, a crash leaves only a file that the next start removes.
         name = self._next_segment_name()
         self.disk.append(name, encode(table))
         self.disk.sync(name)
         self.segments = {**{other: size for other, size in self.segments.items() if other not in old}, name: len(table)}
+        # Write the new manifest. Its content and the segment's name must be durable before the rename, which is the commit
+        # point.
         self.disk.append(f"{MANIFEST}.new", encode_line([[*self.segments], [log]]))
         self.disk.sync(f"{MANIFEST}.new")
         self.disk.sync_names()
         self.disk.rename(f"{MANIFEST}.new", MANIFEST)
         self.disk.sync_names()
+        # The rename is durable, so no recovery needs the old files any more.
         for other in old:
             self.disk.remove(other)
 

@@ -24,6 +24,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if type(amount) is not int:
             raise Failure(f"an amount is a whole number, not {amount!r:.99}", definite=True)
         plan = node.levels.plan(name, message)  # before counting, so that an invalid request has no effect
+        # Only this node changes its entry, and the lock makes that read-modify-write atomic. The entry is synced before it
+        # is sent; otherwise, after a crash, this node could count on from a smaller sum than other replicas hold, and the
+        # merge would swallow those increments.
         async with mine:
             plus, minus = node.cells.get("counter", name).get(node.name, [0, 0])
             entry = {node.name: [plus + max(amount, 0), minus + max(-amount, 0)]}

@@ -30,7 +30,11 @@ cause: ContextVar[int] = ContextVar("cause", default=0)  # number of the client 
 
 
 class HeldMessage:
-    """A held message. The future `go` becomes True to deliver it, or False to drop it."""
+    """A held message.
+
+    `request` is the number of the client request that caused it, or 0. The future `go` becomes True to deliver the message, or False to
+    drop it. `ended` completes when the send has returned or was given up.
+    """
 
     def __init__(self, to: str, message: Message) -> None:
         self.to, self.message, self.request = to, message, cause.get()
@@ -47,12 +51,14 @@ class Interceptor:
 
     def __init__(self) -> None:
         self.held: list[HeldMessage] = []
-        self.ops: set[str] = set()
-        self.away: set[str] = set()
-        self.in_flight = 0
+        self.ops: set[str] = set()  # messages with these ops are held
+        self.away: set[str] = set()  # messages to these nodes are dropped
+        self.in_flight = 0  # messages that were released and await their answer
 
     def wrap(self, send: Callable[[str, Message, float], Awaitable[Any]], lost: Callable[[str], Any]) -> Callable[..., Awaitable[Any]]:
-        """Wrap `send` so that messages can be held."""
+        """Wrap `send` so that messages can be held. For a dropped message, `on_drop(to)` returns or raises what `send` would for a lost
+        one.
+        """
 
         async def intercepted_send(to: str, message: Message, limit: float) -> Any:
             held_message = HeldMessage(to, message)
@@ -125,6 +131,7 @@ class Director:
         return len(matching)
 
     def _matches(self, held_message: HeldMessage, wanted: Message) -> bool:
+        """Return True if a `deliver` command selects this message. "to" and "value" are optional; "kind" is the message's op."""
         if held_message.request not in wanted["requests"] or (held_message.to, held_message.message["op"]) != (
             wanted.get("to", held_message.to),
             wanted["kind"],
@@ -156,6 +163,7 @@ class Director:
         turns = 0
         while turns < IDLE_ITERATIONS:
             await asyncio.sleep(0)
+            # Count consecutive idle iterations of the event loop; any activity starts the count again.
             turns = 0 if self.interceptor.in_flight or self.node.cells.log.busy else turns + 1
         return {"came": self.request_count, "unanswered": sorted(self.unanswered)}
 

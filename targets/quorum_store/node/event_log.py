@@ -47,7 +47,7 @@ class EventLog:
         return account.fold(events)
 
     def checked(self, wrong: str) -> None:
-        """Refuse the request, with a line in the log, if `wrong` names a problem."""
+        """Refuse the request, with a line in the log, unless `problem` is empty."""
         if wrong:
             self.node.log(f"refused: {wrong}")
             raise Failure(wrong, definite=True)
@@ -57,6 +57,8 @@ class EventLog:
         self.checked(account.name_problem(message.get("name")) or wrong)
         name, event, expected = message["name"], message["event"], message["expected"]
         before = await self.upto(name, expected, deadline)
+        # Version `expected` must exist, so that the log has no gap. `put` then decides between appends that compete for the
+        # next.
         if len(before) == expected and await self.put(name, expected + 1, event, deadline):
             return {"appended": True, "version": expected + 1}
         self.node.count("appends that came too late")

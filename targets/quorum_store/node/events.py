@@ -45,6 +45,8 @@ class Events(EventLog):
 
     async def upto(self, name: str, version: int | None, deadline: float) -> list[Event]:
         events, kept = list(self.learned(name)), []
+        # Go beyond the events known here, one version at a time. A version that this node has not learned is read by
+        # consensus, and the first empty one is the end of the log.
         while version is None or len(events) < version:
             key = event_key(name, len(events) + 1)
             event = self.node.cells.get("event", key) or await self.proposer.request({"op": "read", "key": key}, deadline)

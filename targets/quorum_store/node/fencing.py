@@ -25,6 +25,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     read, write, cas = (node.client_ops[op] for op in ("read", "write", "cas"))
 
     async def fenced(message: Message, deadline: float, writes: bool) -> Any:
+        """Read or write the register and record the request's token in it, atomically. Retry if another request changes it meanwhile."""
         key, token = message["key"], token_of(message, node)
         while True:
             found = await read({"op": "read", "key": key}, deadline)
@@ -33,6 +34,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                 node.count("old tokens refused")
                 raise Failure(f"token {token} is too old: {held['token']} has been used", definite=True)
             new = {"token": token, "value": message["value"] if writes else held["value"]}
+            # If nothing would change, the linearizable read above is enough. Otherwise the cas succeeds only if the register,
+            # and so the token that was checked, is still the same.
             if same_json(new, held) or await cas({"op": "cas", "key": key, "old": found, "new": new}, deadline):
                 return None if writes else held["value"]
 

@@ -25,15 +25,17 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         known = event.get("id") if isinstance(event, dict) else None
         if known is None or not isinstance(message.get("expected"), int):
             return dict(await plain(message, deadline))
+        # An earlier attempt may be among the versions that the client already expects.
         at = await find_version(message, known, message["expected"], deadline)
         if at:
             return {"appended": True, "version": at}
         answer = dict(await plain(message, deadline))
+        # After a conflict, the event that took the version may be an earlier attempt of this very append.
         at = 0 if answer["appended"] else await find_version(message, known, answer["version"], deadline)
         return {"appended": True, "version": at} if at else answer
 
     async def find_version(message: Message, known: str, upto: int, deadline: float) -> int:
-        """Return the version of the event with this id among the first `upto`, or 0 if it is not there."""
+        """Return the version of the event with the id `known` among the account's first `upto` events, or 0 if it is not there."""
         events: list[Event] = await node.events.upto(message["name"], upto, deadline)
         at = next((version for version, event in enumerate(events, 1) if event.get("id") == known), 0)
         if at:

@@ -19,6 +19,7 @@ def join(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
     """Keep the versions that both sides have, and those of each side that the other has never seen."""
     if one == other:
         return one
+    # A version that the other side has seen but does not hold was replaced there, so it is dropped.
     versions = {dot: value for dot, value in one["versions"].items() if dot in other["versions"] or not covers(other["seen"], dot)}
     versions.update({dot: value for dot, value in other["versions"].items() if not covers(one["seen"], dot)})
     return {"seen": merge_clocks(one["seen"], other["seen"]), "versions": versions}
@@ -27,6 +28,8 @@ def join(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
 def write(state: dict[str, Any], node: str, value: Any, context: dict[str, int]) -> dict[str, Any]:
     """Return the state after a write through `node`, which replaces the versions that `context` covers and keeps the others."""
     seen = merge_clocks(state["seen"], context)
+    # The new dot is beyond all of this node's that the cell or the writer has seen, so no replica takes it for a replaced
+    # one.
     number = seen.get(node, 0) + 1
     others = {dot: held for dot, held in state["versions"].items() if not covers(context, dot)}
     return {"seen": {**seen, node: number}, "versions": {**others, f"{node} {number}": value}}

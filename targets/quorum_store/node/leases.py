@@ -27,6 +27,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     grants: dict[str, tuple[int, float]] = {}  # lock -> the last grant on this node: its token and end
 
     async def lock(name: str, deadline: float) -> Any:
+        """Read the lock's register, and return its value, or None if the lock was never granted."""
         return await node.client_ops["read"]({"op": "read", "key": f"lock {name}"}, deadline)
 
     async def change(name: str, old: Any, new: Message, deadline: float) -> None:
@@ -41,6 +42,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         if last["held"] and now < last["until"]:
             return False
         token, until = int(last["token"]) + 1, now + length
+        # The cas expects the value that was read, so of several clients that saw the lock free only one gets it.
         await change(name, found, {"token": token, "until": until, "held": True}, deadline)
         grants[name] = token, until
         return token
@@ -51,6 +53,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
 
     async def release(message: Message, deadline: float) -> None:
         name, token = text_field(message, "name", node), token_of(message, node)
+        # Forget the grant first: even if the outcome of the release is unknown, `holds` must no longer say True.
         if grants.get(name, (0, 0.0))[0] == token:
             del grants[name]
         found = await lock(name, deadline)

@@ -19,17 +19,23 @@ DRIFT = 200e-6  # quartz clocks drift less than this; the uncertainty grows by i
 
 
 class Offset(NamedTuple):
-    """How far one timeline is ahead of another, as measured at the monotonic time `at`."""
+    """How far one timeline is ahead of another: `between` bounds the offset, as measured at the monotonic time `at`."""
 
     between: Interval
     at: float
 
     def now(self) -> Interval:
+        """Return the bounds at this moment, widened by the possible drift since the measurement."""
         return self.between.wider((time.monotonic() - self.at) * DRIFT)
 
 
 class Measurement(NamedTuple):
-    """A measurement of another process: its timeline's offset from ours (`line`), and its wall clock's offset from that (`jumped`)."""
+    """A measurement of another process.
+
+    epoch   the number of that process's start; each start has its own timeline
+    line    how far its timeline is ahead of ours
+    jumped  how far its wall clock is ahead of its own timeline, in seconds
+    """
 
     epoch: int
     line: Offset
@@ -59,7 +65,11 @@ class Timeline:
         return {"line": self.start + time.monotonic(), "jumped": jumped.high, "epoch": epoch}
 
     def measure(self, told: dict[str, Any], sent: float, back: float, old: Measurement | None) -> Measurement:
-        """Evaluate a reading taken between the monotonic times `sent` and `back`. For the same timeline, keep the more precise offset."""
+        """Return the measurement from another process's `reading`, taken between our monotonic times `sent` and `received`.
+
+        `previous` is the last measurement of that process. If it is of the same timeline and still more precise, its offset is kept.
+        """
+        # When the other side read its timeline, ours was between `start + sent` and `start + received`.
         offset = Interval(told["line"] - self.start - back, told["line"] - self.start - sent)
         if old is not None and old.epoch == told["epoch"] and old.line.now().width() < offset.width():
             return old._replace(jumped=told["jumped"])

@@ -26,7 +26,9 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def add(message: Message, deadline: float) -> None:
         name, element = text_field(message, "name", node), message["element"]
         plan, key = node.levels.plan(name, message), element_key(name, element)
-        known = node.cells.get("siblings", key)["seen"]  # one add replaces all that this node knows, since they mean the same
+        # The new version replaces all earlier adds of the element that this node knows. They mean the same, so siblings do
+        # not pile up.
+        known = node.cells.get("siblings", key)["seen"]
         await node.coordinator.store(plan, "siblings", key, await versions.write(key, element, known), deadline)
 
     async def remove(message: Message, deadline: float) -> None:

@@ -59,16 +59,22 @@ class Acceptor:
         self.locks = Locks()
 
     async def prepare(self, message: Message, deadline: float) -> Message:
+        """Promise to accept no ballot below this one, and answer with the last accepted ballot and value.
+
+        A refusal has only "promised", with a greater ballot than the request's.
+        """
         key, ballot = message["key"], message["ballot"]
         self.node.cells.check("paxos", key, [ballot, ZERO, None])
         async with self.locks[key]:
             promised, accepted, value = self.node.cells.get("paxos", key)
             if ballot < promised:  # a repeated request has the same ballot, and gets the same answer
                 return {"promised": promised}
+            # The promise is on disk before it is given. Joining ZERO leaves the accepted ballot and value as they are.
             await self.node.cells.join("paxos", key, [ballot, ZERO, None])
             return {"promised": ballot, "accepted": accepted, "value": value}
 
     async def accept(self, message: Message, deadline: float) -> Message:
+        """Accept the value unless a greater ballot was promised. The answer's "promised" is the request's ballot only on success."""
         key, ballot = message["key"], message["ballot"]
         self.node.cells.check("paxos", key, [ballot, ballot, message["value"]])
         async with self.locks[key]:
@@ -101,6 +107,7 @@ class Proposer:
                     name, {"op": "propose", "change": message["op"], **change}, max(0.0, deadline - time.monotonic())
                 )
             except Unreachable as error:
+                # Only a request that certainly never left may go to the next replica; otherwise it could be applied twice.
                 if not error.sent:
                     continue
                 peer.failed = time.monotonic()  # it may be paused: later requests should not wait for it, too
@@ -111,25 +118,36 @@ class Proposer:
         return await self.change_here({**message, "change": message["op"]}, deadline)
 
     async def propose(self, message: Message, deadline: float) -> Message:
+        """Make a change that another node has forwarded."""
         return {"value": await self.change_here(message, time.monotonic() + float(self.node.config["timeout"]))}
 
     async def change_here(self, message: Message, deadline: float) -> Any:
+        """Run both phases on this node, and return the answer for the client.
+
+        `message` has "key", "change" ("read", "write" or "cas"), and "value" for a write or "old" and "new" for a cas.
+        """
         key = message["key"]
         async with self.locks[key]:
+            # Start above the ballot that this node's own acceptor has promised; a smaller one would be refused.
             number = self.node.cells.get("paxos", key)[0][0]
             while True:
                 ballot = self.node.cells.new_tag(number + 1)
                 greatest, value = await self.run_prepare(key, ballot, deadline)
+                # An acceptor has promised a greater ballot. Retry above it, after a random pause so that two proposers do not
+                # keep outbidding each other.
                 if greatest > ballot:  # nothing was sent that could still take effect
                     number = greatest[0]
                     await asyncio.sleep(random.uniform(0, BACK_OFF_S))
                     continue
+                # A majority has promised. Even an unchanged value goes through accept: only a minority may have accepted it so
+                # far, and a later ballot could then miss what this request has reported.
                 changed, answer = _apply_change(message, value)
                 try:
                     await self.run_accept(key, ballot, changed, deadline)
                 except Failure:
                     if message["change"] != "read" and answer is not False:  # another ballot may still complete the change
                         raise
+                    # A read or a failed cas proposed no new value, so it is safe to retry, and its failure is definite.
                     if time.monotonic() >= deadline:
                         raise Failure("no majority agreed in time, nothing was changed", definite=True) from None
                     continue
@@ -145,6 +163,8 @@ class Proposer:
             raise Failure(f"no majority, nothing was changed: {error}", definite=True) from None
         finally:
             asking.stop()
+        # A decided value was accepted by a majority, which overlaps this one. So the value of the greatest accepted ballot
+        # includes every decided change. The caller uses it only if no acceptor refused.
         newest = max(answers.values(), key=lambda answer: list(answer.get("accepted", ZERO)))
         return max(list(answer["promised"]) for answer in answers.values()), newest.get("value")
 
@@ -153,6 +173,8 @@ class Proposer:
         names = self.node.levels.plan(key, {}).names
         asking = self.node.replicas.ask(names, {"op": "accept", "key": key, "ballot": ballot, "value": value}, deadline)
         need = majority(len(names))
+        # A refusal is an answer too, so wait for one more answer at a time until a majority has accepted or all have
+        # answered.
         for count in range(need, len(names) + 1):
             try:
                 answers = await asking.enough(count)

@@ -63,7 +63,10 @@ class Projection:
                 future.set_result(None)
 
     async def learned(self, message: Message, deadline: float) -> Message:
-        """Return the events learned here after a position. A position from before a restart is ignored."""
+        """Answer a peer's poll with the next events that this node has learned, and the position after them.
+
+        A position is {"epoch", "after"}: an index into `order`, valid only in that epoch. After a restart the answer begins at 0 again.
+        """
         after = message["after"] if message["epoch"] == self.node.cells.epoch else 0
         keys = self.order[after : after + MAX_EVENTS_PER_ANSWER]
         return {
@@ -77,6 +80,7 @@ class Projection:
         await asyncio.gather(*(self.follow_one(name) for name in self.node.replicas.peers))
 
     async def follow_one(self, name: str) -> None:
+        """Poll one peer forever, and store the events that it has learned."""
         position = {"epoch": 0, "after": 0}
         while True:
             try:

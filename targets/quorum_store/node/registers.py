@@ -31,7 +31,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
     async def read(message: Message, deadline: float) -> Any:
         key = message["key"]
         state = await node.coordinator.fetch(node.levels.plan(key, message), "lww", key, deadline)
-        node.stamps.observe(state[0][0])
+        node.stamps.observe(state[0][0])  # the timestamp in the tag: a logical clock orders later writes after this value
         return kind_lww.show(state)
 
     def observe_stamp(kind: str, key: str) -> None:

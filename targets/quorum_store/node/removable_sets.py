@@ -35,7 +35,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         cells = await node.coordinator.fetch_all(plan, "lww", element_key(message["name"]), deadline)
         for tag, _, _ in cells.values():
             node.stamps.observe(tag[0])  # a remove based on this read must get a greater stamp
-        return [state[1] for state in cells.values() if not state[2]]
+        return [state[1] for state in cells.values() if not state[2]]  # a state is [tag, element, deleted]
 
     node.client_ops.update(add=add, remove=remove, elements=elements)
 

@@ -22,14 +22,14 @@ from splitbrain.targets.quorum_runtime.peer import Unreachable
 DEPTH = 2
 REQUEST_TIMEOUT_S = 2.0  # long enough for a busy node; a silent one delays only one round
 DIGITS = "0123456789abcdef"
-Part = tuple[str, str]  # a cell's position in the tree, the hash of its state
+Part = tuple[str, str]  # a leaf of the tree: (hash of the cell's name, which is its position; hash of its state)
 
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Compare with every other node about every `settings["interval"]` seconds."""
     kinds = [kind for kind, module in node.cells.kinds.items() if not getattr(module, "INTERNAL", False)]
 
-    seen: dict[str, tuple[Any, Part, list[str]]] = {}  # `kind key` -> the hashed state, its part, the nodes that hold it
+    seen: dict[str, tuple[Any, Part, list[str]]] = {}  # cache: "KIND KEY" -> (the state that was hashed, its leaf, its replicas)
 
     def shared(other: str) -> dict[str, Part]:
         """Return the cells that both this node and the other should hold. Only changed ones are hashed again."""
@@ -38,6 +38,8 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             for key, state in node.cells.states[kind].items():
                 name = f"{kind} {key}"
                 known = seen.get(name)
+                # States are never changed in place, so the same object has the same hash. A cell's position and replicas never
+                # change.
                 if known is None or known[0] is not state:
                     place, names = (known[1][0], known[2]) if known else (_hash(name), nodes_for_key(node.ring, key, node.levels.n))
                     known = seen[name] = (state, (place, _hash(json.dumps(state, sort_keys=True))), names)
@@ -50,12 +52,14 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return {"below": _children(shared(message["from"]), message["path"])}
 
     async def compare(other: str) -> None:
+        """Walk this node's tree and the other's from the root, and exchange the cells that differ. A path is a string of hex digits."""
         ours, paths = shared(other), [""]
         while paths:
             path = paths.pop()
             theirs = (await ask(other, {"op": "tree", "from": node.name, "path": path}))["below"]
             mine = _children(ours, path)
             differing = sorted(name for name in {*mine, *theirs} if mine.get(name) != theirs.get(name))
+            # Above the lowest level the children are digits: descend into those that differ. At the lowest they are cells.
             if len(path) < DEPTH:
                 paths += [path + digit for digit in differing]
             else:
@@ -63,6 +67,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
                     await exchange(other, *name.split(" ", 1))
 
     async def exchange(other: str, kind: str, key: str) -> None:
+        """Merge the other node's state of a cell into ours, and send the result back if the other lacks part of it."""
         theirs = (await ask(other, {"op": "get", "kind": kind, "key": key}))["state"]
         state = await node.cells.join(kind, key, theirs)
         node.count("cells repaired")
@@ -76,6 +81,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         return answer
 
     async def repair_with_all() -> None:
+        # Remove cells that were dropped from the cache.
         held = {f"{kind} {key}" for kind in kinds for key in node.cells.states[kind]}
         for name in seen.keys() - held:
             del seen[name]
@@ -96,6 +102,7 @@ def _children(parts: dict[str, Part], path: str) -> dict[str, str]:
     here = {name: state for name, (place, state) in parts.items() if place.startswith(path)}
     if len(path) == DEPTH:
         return here
+    # Group the cells by the next digit of their position. Sorting makes equal groups hash equally on both nodes.
     lines: dict[str, list[str]] = {}
     for name in sorted(here):
         lines.setdefault(parts[name][0][len(path)], []).append(f"{name} {here[name]}")

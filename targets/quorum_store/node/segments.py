@@ -48,7 +48,10 @@ def decode_partial(data: bytes) -> tuple[Table, bool]:
 
 
 def merge_tables(tables: list[Table], oldest: bool) -> Table:
-    """Merge tables, of which later ones are newer. `oldest` means that there are no older segments, so deletion markers can go."""
+    """Merge tables, of which later ones are newer.
+
+    `oldest` means that no segment is older than these tables, so the markers of deleted cells can be left out.
+    """
     found: Table = {}
     for table in tables:
         found.update(table)

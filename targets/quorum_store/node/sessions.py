@@ -31,6 +31,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
         plan = node.levels.plan(key, message)
         state = await node.coordinator.fetch(plan, "lww", key, deadline)
         if state[0] < after:
+            # The R replicas that answered are all behind the session's tag (`state[0]` is their greatest), so ask all N.
             node.count("reads that waited for their session")
             wider = node.replicas.ask(node.levels.plan(key, {"level": "ALL"}).names, {"op": "get", "kind": "lww", "key": key}, deadline)
             state = await first_after(wider, after)

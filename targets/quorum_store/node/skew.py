@@ -1,12 +1,13 @@
 """The skew monitor: nodes measure each other's wall clocks, report errors, and may refuse to use their own clock when it is wrong.
 
-Patterns that trust clocks fail if one is wrong, and the answers do not show it. The monitor assumes that monotonic clocks are correct, and
-that a majority of nodes started with a wall clock that was right within `bound` / 4.
+Patterns that trust clocks fail if one is wrong, and the answers do not show it. `bound` is the error that a wall clock is allowed, in
+seconds. The monitor assumes that monotonic clocks are correct, and that a majority of nodes started with a wall clock that was right within
+`bound` / 4.
 
-Nodes measure the offsets between their timelines (lines.py), which never jump, so no jump of a wall clock between two measurements is
-missed. True time lies in the intersection of a majority of the timelines' intervals, each widened by its measurement error and the allowed
-error at a start. With `refuse`, each reading of the wall clock is compared with that, and is not used if it may be off by more than
-`bound`.
+A node's timeline ("line") is its wall clock at its start plus the monotonic time since (lines.py). Nodes measure the offsets between their
+timelines. These never jump, so no jump of a wall clock between two measurements is missed. Each timeline gives an interval for true time:
+its offset, widened by the measurement error and the allowed error at a start. True time lies where a majority of these intervals overlap.
+With the setting "refuse", each reading of the wall clock is compared with that, and is not used if it may be off by more than `bound`.
 
 If a majority started with the same wrong time, only clients notice. They measure this node with their ordinary requests and send it the
 result, which is shown and raises an alarm. Each client decides for itself which node to refuse.
@@ -39,16 +40,19 @@ class Monitor:
     def __init__(self, node: Node, bound: float) -> None:
         self.node, self.bound = node, bound
         self.line = Timeline()
-        self.seen: dict[str, Measurement] = {}
+        self.seen: dict[str, Measurement] = {}  # peer -> its best measurement
         self.by_clients: deque[Offset] = deque(maxlen=MAX_CLIENT_MEASUREMENTS)  # how far this node's timeline is ahead of theirs
         self.alarms: set[str] = set()  # active alarms
 
     def agreed(self, lines: list[Interval], of: int) -> Interval | None:
-        """Return the intersection of a majority of these timelines' intervals, each widened by the allowed error at a start."""
+        """Return the span on which a majority of `clock_count` timelines agrees, or None. Each offset is widened by the allowed error at a
+        start.
+        """
         return agreed_interval([line.wider(self.bound / 4) for line in lines], majority(of))
 
     def true_time(self) -> Interval | None:
         """Return the offset of true time from this node's timeline, or None if no majority agrees."""
+        # This node's own timeline votes too, with offset 0.
         return self.agreed([Interval(0.0, 0.0), *(seen.line.now() for seen in self.seen.values())], len(self.node.config["peers"]))
 
     def offset(self, name: str) -> Interval | None:
@@ -57,12 +61,14 @@ class Monitor:
         if true is None or (name != self.node.name and name not in self.seen):
             return None
         clock = self.line.jumped()[1] if name == self.node.name else self.seen[name].clock()
+        # Both are offsets from our timeline, so their difference is the clock's error. The bounds pair opposite ends.
         return Interval(clock.low - true.high, clock.high - true.low)
 
     def offset_for_clients(self) -> Interval | None:
         """Return how far this node's wall clock is from its clients' time, or None if most of them do not agree."""
         ahead = self.agreed([line.now() for line in self.by_clients], len(self.by_clients))
         _, jumped = self.line.jumped()
+        # (timeline - clients' time) + (wall clock - timeline) = wall clock - clients' time
         return ahead and Interval(ahead.low + jumped.low, ahead.high + jumped.high)
 
     def checked_wall(self) -> float:
@@ -99,6 +105,8 @@ class Monitor:
         alarm = f"{name} from {time_of}"
         if off is None:
             return
+        # Raise the alarm when the clock is certainly wrong, and clear it when it is certainly right. In between nothing
+        # changes.
         if off.least() > self.bound and alarm not in self.alarms:
             self.alarms.add(alarm)
             self.node.count("clock alarms")
@@ -119,7 +127,7 @@ class Monitor:
         return self.line.reading(self.node.cells.epoch)
 
     def answer_fields(self, request: Message) -> Message:
-        """Return the same reading for every answer to a client, and store the measurement that the client sent."""
+        """Return this node's clock reading, which goes into every answer to a client. Store the measurement that the client sent."""
         if "clock" in request:
             self.by_clients.append(Offset(interval_field(request, "clock", self.node), time.monotonic()))
         return {"clock": self.line.reading(self.node.cells.epoch)}

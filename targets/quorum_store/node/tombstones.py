@@ -19,17 +19,19 @@ from splitbrain.targets.quorum_runtime.node import Node
 
 def install(node: Node, settings: dict[str, Any]) -> None:
     """Delete tombstones that are older than `settings["grace"]` seconds."""
-    since: dict[str, float] = {}
+    since: dict[str, float] = {}  # key -> when this node got its tombstone
     forgotten: dict[str, tuple[Any, float]] = {}  # key -> (tag of its tombstone, when it was deleted), kept for two grace periods
     grace, join = float(settings["grace"]), node.cells.join
 
     async def join_unless_forgotten(kind: str, key: str, state: Any) -> Any:
+        """Join as usual, but ignore a tombstone that this node has already deleted."""
         is_forgotten = kind == "lww" and key in forgotten and state[0] == forgotten[key][0] and key not in node.cells.states[kind]
         return node.cells.get(kind, key) if is_forgotten else await join(kind, key, state)
 
     def track_tombstone(kind: str, key: str) -> None:
         if kind != "lww":
             return
+        # A state is [tag, value, deleted].
         if node.cells.get(kind, key)[2]:
             since[key] = time.monotonic() + node.ahead_s
         else:
@@ -40,6 +42,7 @@ def install(node: Node, settings: dict[str, Any]) -> None:
             if time.monotonic() + node.ahead_s - when < grace:
                 continue
             tombstone = node.cells.get("lww", key)
+            # The cell may have changed while an earlier drop was awaited; then it is not the expired tombstone any more.
             if since.get(key) == when and await node.cells.drop("lww", key, tombstone):
                 forgotten[key] = tombstone[0], time.monotonic() + node.ahead_s
                 node.count("tombstones forgotten")
