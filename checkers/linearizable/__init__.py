@@ -8,6 +8,7 @@ history is linearizable exactly if the operations on each key are. So each key i
 
 window.py shrinks a violation to a few operations, and verifier.py verifies those by brute force. A violation rules out linearizable and
 strict-serializable. The verdict is `unknown` if a key's search exceeds its budget of configurations, never because of a time limit.
+A *configuration* is one candidate that the search tracks: a value of the register, and which operations have taken effect.
 
 A *crashed* operation is one with an unknown outcome: it may take effect at any time after its invocation, or never.
 """

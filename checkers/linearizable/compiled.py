@@ -1,7 +1,7 @@
 """Drives the compiled search of one key: converts its operations to arrays, then runs the same passes as search.py with frontier.py.
 
-Histories with many clients and few values need millions of configurations, which take Python a minute. The answers are the same as those of
-search.py. The compiled search cannot be used for appends, or if its masks or counters do not fit into 62 bits.
+Histories with many clients and few values need millions of configurations, which take Python a minute. search.py defines the terms, and
+gives the same answers. The compiled search cannot be used for appends, or if its masks or counters do not fit into 62 bits.
 """
 
 from __future__ import annotations
@@ -44,6 +44,7 @@ def compiled_search(operations: Sequence[Operation], prepared: Prepared, initial
     """Return (whether the compiled search is usable, the result as in search.py). Raise OutOfBudget after SPEEDUP times the budget."""
     _, kinds, events = prepared
     crashed = [-at - 1 for _, _, at in events if at < 0]
+    # The counters of all kinds of crashed ops share one integer. shift[kind] is the bit at which a kind's counter begins.
     shift = [0]
     for kind in range(len(kinds)):  # each count gets the bits it needs, plus a guard bit for comparisons
         shift.append(shift[-1] + crashed.count(kind).bit_length() + 1)
@@ -108,6 +109,7 @@ def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: 
     from splitbrain.checkers.linearizable.frontier import CALL, CRASH, MAX_PENDING, RETURN
 
     live, kinds, events = prepared
+    # Number the values, so that they can index arrays. The initial value is 0.
     numbers: dict[Any, int] = {initial: 0}
     for op in (*live, *kinds):
         numbers.setdefault(op.a, len(numbers))
@@ -117,6 +119,7 @@ def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: 
     for value, until in find_last_needed(operations).items():
         if value in numbers:
             last[numbers[value]] = until
+    # Ops with equal function and arguments share a class, so that the search can treat them as interchangeable.
     classes: dict[tuple[str, Any, Any], int] = {}
     rows = np.zeros((len(live), 6), np.int64)
     lines = np.zeros((len(events), 3), np.int64)
@@ -129,7 +132,7 @@ def _build_arrays(operations: Sequence[Operation], prepared: Prepared, initial: 
         op = live[at]
         lines[line] = RETURN if is_return else CALL, at, now
         if is_return:
-            free.append(int(rows[at, 3]))
+            free.append(int(rows[at, 3]))  # column 3 is SLOT
             continue
         if not free:
             return None

@@ -1,5 +1,7 @@
 """Crashed operations in the search: counts how many of each kind a configuration has used, and compares configurations by what is left.
 
+search.py defines configurations, pending operations and the beam search.
+
 A crashed operation may take effect at any later time or never, so each one doubles the number of configurations unless the redundant ones
 are recognised. It never has to take effect, so a configuration with more of them left can do everything that one with fewer can. Three
 reductions follow:
@@ -31,6 +33,10 @@ MAX_GROUPED_CAS_KINDS = 6  # with more kinds of cas to one value, each kind is c
 class CrashedOps:
     """The kinds of crashed operations of one search, and the layout of their counters in a `Uses` integer.
 
+    kinds         kind -> one operation of that kind
+    writes        (value, kind) of each kind of write; `write_of` has the same as a dict
+    cas           old value -> (new value, kind) of each kind of cas from it; `cas_of` maps (old, new) to the kind
+    width         the bits per field, including a guard bit
     available     kind -> how many have been invoked so far
     increment     kind -> what using one adds to a `Uses`
     counts_shift  the bit at which the counts per kind begin
@@ -39,7 +45,7 @@ class CrashedOps:
     """
 
     def __init__(self, kinds: Sequence[Operation], most: int, *, boundless: bool = False, beam: int = 0) -> None:
-        """Lay out the counters for `most` crashed operations in all.
+        """Lay out the counters for `crashed_count` crashed operations in all.
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of configurations kept per state.
         """
@@ -55,9 +61,11 @@ class CrashedOps:
         compared = self._list_compared_sets()
         self.counts_shift = len(compared) * self.width
         self.increment = [1 << self.counts_shift + kind * self.width for kind in range(len(kinds))]
+        # Using an op adds 1 to the count of its kind, and to every compared sum that includes its kind.
         for field, members in enumerate(compared):
             for kind in members:
                 self.increment[kind] += 1 << field * self.width
+        # With increments of 0, using an op leaves no trace, so the supply never runs out.
         if boundless:
             self.increment = [0] * len(kinds)
         self.guard = sum(1 << field * self.width + self.width - 1 for field in range(len(compared)))
@@ -84,7 +92,7 @@ class CrashedOps:
         return ConfigTable(self)
 
     def may_need(self, value: Any, strings: bool) -> bool:
-        """Return whether a crashed operation may depend on the register holding this value."""
+        """Return whether a crashed operation may depend on the register holding this value. `strings`: the key has appends."""
         return value in self.cas or (strings and bool(self.kinds))
 
     def find_chains(self, state: Any, used: Uses, unseen: bool) -> list[tuple[Any, Uses, bool]]:
@@ -100,12 +108,14 @@ class CrashedOps:
 
         found: list[tuple[Any, Uses, bool]] = []
         paths: deque[tuple[tuple[Any, ...], Uses, bool]] = deque()  # short chains first
+        # A path lists the values that the register goes through. It starts with a cas from the state, or with any write.
         for value, kind in self.cas.get(state, ()):
             if value != state and left[kind]:
                 paths.append(((state, value), used + self.increment[kind], False))
         for value, kind in self.writes:
             if (unseen or value != state) and left[kind]:
                 paths.append(((state, value), used + self.increment[kind], True))
+        # Report each path, then extend it by one cas. It is never extended by a write, which could as well start the chain.
         while paths:
             path, after, wrote = paths.popleft()
             found.append((path[-1], after, wrote))
@@ -135,12 +145,14 @@ class ConfigTable:
         chain = self.by_state.setdefault(config[0], [])
         guard = self.crashed.guard
         guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
+        # Is the new configuration subsumed? `not a & ~b` says that mask a is a subset of mask b.
         for _, other_applied, other_satisfied, other_used in chain:
             if not satisfied & ~other_satisfied and not other_applied & ~applied and (guarded - other_used) & guard == guard:
                 return False
         if self.crashed.beam and len(chain) >= self.crashed.beam:
             self.crashed.truncated = True
             return False
+        # The same test in the other direction: keep only the configurations that the new one does not subsume.
         chain[:] = [
             other for other in chain if other[2] & ~satisfied or applied & ~other[1] or ((other[3] | guard) - used) & guard != guard
         ]

@@ -65,6 +65,7 @@ class EventualRegister:
         if other := next((read for read in final if read.a != final[0].a), None):
             return f"at the end {final[0].text()} and {other.text()}"
         writes = [op for op in operations if op.f in (WRITE, CAS)]
+        # A write that began after every write of the final value had returned must have replaced that value.
         written_until = max((op.ret for op in writes if op.written == final[0].a), default=-1)
         later = next((op for op in writes if not op.crashed and op.call > written_until), None)
         return f"at the end {final[0].text()}, although {later.text()} later" if later else ""

@@ -1,7 +1,8 @@
 """Explains a violation in sentences that a person can check against the history.
 
 "Not linearizable" explains nothing. A message must say which process read which value, and what had been acknowledged before. There is one
-sentence for each rule, and it names every operation that the rule needs.
+sentence for each rule of zones.py (`Conflict.rule`), and it names every operation that the rule needs. A *window* is the few operations
+to which window.py has shrunk a violation.
 """
 
 from __future__ import annotations
@@ -73,6 +74,8 @@ def _explain_stale_read(found: Conflict) -> str | None:
         old = writes.get(read.a)
         if old is None:
             continue
+        # Look for an op on another value that returned before the read began, and whose write began after the old write had
+        # returned. That value came strictly between the old write and the read.
         for newer in sorted(found.ops, key=lambda op: op.ret):
             value = newer.a if newer.f == READ else newer.written
             new = writes.get(value)
@@ -153,11 +156,13 @@ def _classify_stuck(stuck: Stuck, operations: Sequence[Operation], initial: Any)
         return "stale-read"
     strings = any(op.f == APPEND for op in operations)
     seen = [op for op in operations if (op.f == READ and op.a == read.a) or (op.f in (WRITE, CAS) and op.written == read.a)]
+    # The register had held the value before the read began, so the read returned an old value.
     if any(op.ret < read.call for op in seen):
         return "stale-read"
     if strings:
         return "stale-read" if all(isinstance(state, str) and state.startswith(read.a) for state in stuck.states) else None
     writes = [op for op in seen if op.f != READ]
+    # A write of the value was in progress, so the read is neither clearly stale nor clearly too early.
     if any(op.call < read.ret for op in writes):
         return None
     return "future-read" if writes else "unwritten-value"

@@ -1,5 +1,7 @@
 """The fast path for large histories of unique integers: computes the zones of all keys at once from columns.
 
+zones.py defines zones and clusters. *Columns* are the history as arrays, with one entry per *line* (an invocation or a completion).
+
 It checks a million operations in a fraction of a second, where plain Python takes half a minute. It applies the rules of zones.py, without
 cas, but only as a prefilter that finds the values that violate them. The rest of the package explains those, and checks every unusual
 history (a value written twice, invocations and completions that do not pair up).
@@ -68,11 +70,13 @@ def prefilter_registers(columns: Columns, keyed: str = "auto") -> Prefiltered | 
     gather(columns.kind, columns.f, writing, columns.key, columns.value, columns.null, partner, bits, ends, *ops)
 
     def check_groups(low: int, high: int) -> list[_GroupResult | None]:
+        # Each thread gets a range of positions in `ops`, and checks the groups that begin in that range.
         groups = range(*np.searchsorted(begins, (low, high)))
         return [_check_group((columns.keys >> bits) + 1, *(column[begins[n] : ends[n]] for column in ops)) for n in groups]
 
     results = [group for part in run_in_parts(check_groups, int(calls.sum())) for group in part]
     found = [group for group in results if group is not None]
+    # One unusual group sends the whole history to the plain checker.
     if len(found) < len(results) or not found:
         return None
     begun = np.concatenate([group.begun for group in found])
@@ -92,9 +96,11 @@ def _check_group(
     from splitbrain.checkers.linearizable.kernels import compute_zones
 
     writes = int(np.count_nonzero(write))
+    # There is one cluster per write, and one for the initial value of each key.
     max_zones = writes + keys
     low, high, of_key = np.empty(max_zones, np.int64), np.empty(max_zones, np.int64), np.empty(max_zones, np.int64)
     forward = np.empty(max_zones, np.bool_)
+    # A hash table from (key, value) to cluster, at most half full.
     table = np.full(1 << max(4, (2 * writes).bit_length()), -1, np.int32)
     of_zone, of_op, wrong = np.empty(max_zones, np.int64), np.empty(len(call), np.int64), np.zeros(max_zones + 1, np.bool_)
     zones = compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, of_key, of_zone, of_op, wrong)
@@ -125,6 +131,7 @@ def _find_conflicting_zones(
     first = np.flatnonzero(forward)
     first = first[np.argsort(at[first])]
     starts, ends, keys = at[first], high[first], key[first]
+    # If any two forward zones of a key overlap, then so do two that are adjacent in this order.
     overlap = np.flatnonzero((keys[1:] == keys[:-1]) & (low[first][1:] < ends[:-1]))
     back = np.flatnonzero(~forward)
     # Compare each backward zone with the last forward zone that starts before it.

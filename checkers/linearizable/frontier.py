@@ -11,6 +11,9 @@ reductions:
 
 Crashed operations are applied one at a time, and their counters are compared kind by kind.
 
+A *kind* is a group of crashed operations with equal function and arguments (crashed.py). `beam`, unless 0, limits the configurations
+kept per state. `now` is the position of the return being handled, and `bit` the returning operation's bit in the masks.
+
 Values are numbered from 0. The extra state `len(last)` stands for all values that no later operation needs. compiled.py builds the input:
 
     events   one row per event: CALL, RETURN or CRASH; the op (for CRASH, the kind of crashed op); the position in the history
@@ -21,10 +24,10 @@ Values are numbered from 0. The extra state `len(last)` stands for all values th
 
 The working arrays are:
 
-    match      state -> mask of the pending reads and failed cas that are legal in it
-    waits      state -> mask of the pending cas that expect it
-    same       state -> mask of the pending writes of that value
-    leads      state -> whether some kind of crashed cas expects it
+    readers    state -> mask of the pending reads and failed cas that are legal in it
+    cas_from   state -> mask of the pending cas that expect it
+    writers    state -> mask of the pending writes of that value
+    cas_source state -> whether some kind of crashed cas expects it
     pending    the first `count` entries are the pending writes and cas, in order of return
     available  kind -> how many crashed ops of it have been invoked so far
     tried      class of equal ops, satisfied or not -> the last expansion (`turn`) in which one of them was tried
@@ -43,7 +46,7 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 
-READ, WRITE, CAS, NOT = 0, 1, 2, 3
+READ, WRITE, CAS, NOT = 0, 1, 2, 3  # NOT is a failed cas, which saw any value but A
 CALL, RETURN, CRASH = 0, 1, 2
 FOUND, STUCK, SPENT = 0, 1, 2  # results: there is a linearization, there is none, the budget ran out
 MAX_PENDING = 62  # bits of a mask
@@ -57,6 +60,8 @@ SIZE, TRUNCATED = 0, 1  # entries of a table's `meta`: the number of rows, and w
 def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # type: ignore[no-untyped-def]
     """Add a configuration to a table and unlink those that it subsumes, unless it is subsumed itself or the beam is full."""
     kept, before = 0, -1
+    # Walk the list of this state once, testing subsumption in both directions. `a & ~b == 0`: mask a is a subset of mask
+    # b.
     at = heads[state]
     while at >= 0:
         following = rows[at, NEXT]
@@ -79,6 +84,7 @@ def _keep(heads, rows, meta, state, applied, satisfied, used, guard, beam):  # t
         meta[TRUNCATED] = 1
         return
     size = meta[SIZE]
+    # Append the row, and link it in at the head of its state's list. The caller has reserved room for it.
     rows[size, STATE], rows[size, APPLIED], rows[size, SATISFIED], rows[size, USED] = state, applied, satisfied, used
     rows[size, NEXT], rows[size, ALIVE] = heads[state], 1
     heads[state] = size
@@ -100,6 +106,7 @@ def _reserve(rows, meta, more):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def _clear(heads, rows, meta):  # type: ignore[no-untyped-def]
+    """Empty a table. Only the heads of states that have rows are reset, so the cost does not depend on the number of values."""
     for at in range(meta[SIZE]):
         heads[rows[at, STATE]] = -1
     meta[SIZE] = 0
@@ -163,9 +170,11 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
     # Merge all values that no later op needs into one state.
     if state < len(last) and last[state] < now:
         state = len(last)
+    # The state satisfies the reads that are legal in it, and the unapplied writes that would not change it.
     satisfied |= match[state] | (same[state] & ~applied)
     if satisfied & bit:
         if not was_satisfied or applied & bit:
+            # The returning op stops being pending, so its bit is cleared for the next op that gets its slot.
             _keep(heads_a, rows_a, meta_a, state, applied & ~bit, satisfied & ~bit, used, guard, beam)
         if applied & bit:
             return
@@ -176,7 +185,7 @@ def _enter(state, applied, satisfied, used, was_satisfied, now, bit, guard, beam
 def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads):  # type: ignore[no-untyped-def]
     """Return the state after a crashed operation of kind `k`, or -1 if it cannot be applied or no operation could observe the result.
 
-    A write of the current value is useful only because pending writes (`unseen`) may go unobserved right before it.
+    A write of the current value is useful only because pending writes (`writes`) may go unobserved right before it.
     """
     if available[k] == 0 or (crashed[k, F] == CAS and crashed[k, A] != state):
         return np.int64(-1)
@@ -186,6 +195,7 @@ def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, a
     to = crashed[k, B] if crashed[k, F] == CAS else crashed[k, A]
     if to == state and (crashed[k, F] == CAS or unseen & ~satisfied == 0):
         return np.int64(-1)
+    # The new state is useful only to an unsatisfied read, an unapplied pending cas or a crashed cas.
     if not (match[to] & ~satisfied or waits[to] & ~applied or leads[to]):
         return np.int64(-1)
     return to
@@ -194,9 +204,9 @@ def _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, a
 @njit(cache=True, nogil=True)
 def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, match, waits, same,  # type: ignore[no-untyped-def]
             leads, ops, pending, count, tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a):  # fmt: skip
-    """Add all successors of reached row `done`: each applies one more pending or crashed operation.
+    """Add all successors of reached row `row`: each applies one more pending or crashed operation.
 
-    `target` is the returning operation. `unseen` is the mask of all pending writes, which may take effect unobserved right before another
+    `target` is the returning operation. `writes` is the mask of all pending writes, which may take effect unobserved right before another
     write.
     """
     state, applied, satisfied, used = rows_r[done, STATE], rows_r[done, APPLIED], rows_r[done, SATISFIED], rows_r[done, USED]
@@ -210,6 +220,7 @@ def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, matc
         if applied & op_bit or tried[kind] == turn:
             continue
         tried[kind] = turn
+        # A cas can be applied only in the state that it expects.
         if f == CAS:
             if ops[at, A] == state:
                 _enter(ops[at, B], applied | op_bit, satisfied | op_bit, used, was_satisfied, now, bit, guard, beam, last, match, same,
@@ -220,6 +231,8 @@ def _expand(done, turn, target, now, bit, unseen, guard, beam, shift, last, matc
         if at == target or match[to] & ~satisfied or waits[to] & ~applied or leads[to]:
             _enter(to, applied | op_bit, satisfied | unseen, used, was_satisfied, now, bit, guard, beam, last, match, same,
                    heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
+    # Then try one crashed op of each kind, and add 1 to that kind's counter. A crashed write also hides the pending
+    # writes.
     for k in range(len(crashed)):
         to = _apply_crashed(state, applied, satisfied, used, k, unseen, shift, crashed, available, match, waits, leads)
         if to >= 0:
@@ -239,6 +252,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     values, kinds = len(last), len(crashed)
     guard = np.int64(0)
     leads, states = np.zeros(values + 1, np.bool_), np.zeros(values + 1, np.bool_)
+    # Collect the top bit of each counter (see `_keep`), and mark the values that a crashed cas expects.
     for k in range(kinds):
         guard |= (np.int64(1) << (shift[k + 1] - 1)) if shift[k + 1] > shift[k] else np.int64(0)
         leads[crashed[k, A]] |= crashed[k, F] == CAS
@@ -247,11 +261,13 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
     pending, count = np.empty(64, np.int64), 0
     heads_r, rows_r, meta_r = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
     heads_a, rows_a, meta_a = np.full(values + 1, -1, np.int64), np.empty((256, 6), np.int64), np.zeros(2, np.int64)
+    # The first frontier is the initial state, with nothing applied, satisfied or used.
     front, width = np.zeros((1, 6), np.int64), 1
     front[0, STATE], front[0, ALIVE] = initial, 1
     spent = 0
     for e in range(len(events)):
         at, now = events[e, 1], events[e, 2]
+        # Invocations only update the bookkeeping. No op is applied until a return requires it.
         if events[e, 0] == CRASH:
             available[at] += 1
             continue
@@ -259,10 +275,13 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
         if events[e, 0] == CALL:
             count = _mark_pending(ops, at, bit, match, waits, same, pending, count)
             continue
+        # An op returns. Collect the pending writes: applying any write satisfies them all, as they may have come right
+        # before it.
         unseen = np.int64(0)
         for p in range(count):
             if ops[pending[p], F] == WRITE:
                 unseen |= np.int64(1) << ops[pending[p], SLOT]
+        # Seed both tables with the frontier. Ops invoked since the last return may be satisfied without any step.
         rows_r, rows_a = _reserve(rows_r, meta_r, width), _reserve(rows_a, meta_a, width)
         for i in range(width):
             if front[i, ALIVE] == 1:
@@ -271,6 +290,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
         # The reached table is also the work queue: expanding a row appends its successors.
         done = 0
         while done < meta_r[SIZE]:
+            # A returning read that is satisfied needs no further step. Any other op can still be applied at a later return.
             read_is_done = (ops[at, F] == READ or ops[at, F] == NOT) and rows_r[done, SATISFIED] & bit
             if rows_r[done, ALIVE] == 1 and not read_is_done:
                 rows_r, rows_a = _reserve(rows_r, meta_r, count + kinds), _reserve(rows_a, meta_a, count + kinds)
@@ -280,6 +300,7 @@ def explore(events, ops, last, crashed, shift, beam, budget, initial):  # type: 
                 _expand(done, spent, at, now, bit, unseen, guard, beam, shift, last, match, waits, same, leads, ops, pending, count,
                         tried, crashed, available, heads_r, rows_r, meta_r, heads_a, rows_a, meta_a)  # fmt: skip
             done += 1
+        # No order satisfies the returning op. Report the states that were possible before it.
         if meta_a[SIZE] == 0:
             for i in range(width):
                 states[front[i, STATE]] |= front[i, ALIVE] == 1

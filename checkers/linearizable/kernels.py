@@ -27,8 +27,9 @@ def count_calls(kind, key, calls):  # type: ignore[no-untyped-def]
 def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys, values, nulls, write):  # type: ignore[no-untyped-def]
     """Copy the relevant operations of each group into the output arrays, in order of invocation.
 
-    `writes` is the code of the write function. `at` has the start of each group in the output, and is advanced to its end. The output is
-    `call`, `ret` (NEVER if unknown), `keys` (without the group's bits), `values` and `nulls` (what was written or read), and `write`.
+    `write_code` is the code of the write function. `cursor` has the start of each group in the output, and is advanced to its end. The
+    output is `call`, `ret` (NEVER if unknown), `keys` (shifted right by the `bits` that select the group), `values` and `nulls` (what was
+    written or read), and `is_write`.
     """
     for i in range(len(kind)):
         if kind[i] != 0:
@@ -38,6 +39,7 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
         # Failed ops and crashed reads neither change nor observe anything.
         if outcome == 2 or (outcome == 3 and not writing):
             continue
+        # A write has its value on the invocation, and a read on the completion.
         seen, group = i if writing else done, key[i] & (len(at) - 1)
         to = at[group]
         call[to], keys[to], values[to], nulls[to], write[to] = i, key[i] >> bits, value[seen], null[seen], writing
@@ -49,9 +51,11 @@ def gather(kind, f, writes, key, value, null, partner, bits, at, call, ret, keys
 def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-def]
     """Return the slot of (key, value) in an open-addressing hash table, or the free slot where it belongs.
 
-    `table` holds row numbers of `of_key` and `of_value`, or -1 in a free slot. Its size is a power of two.
+    `table` holds row numbers of `row_key` and `row_value`, or -1 in a free slot. Its size is a power of two.
     """
     mask = len(table) - 1
+    # The low three bits of the value are left out of the hash and added afterwards, so consecutive values get adjacent
+    # slots.
     hashed = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 3) * np.uint64(0xC2B2AE3D27D4EB4F))
     slot = (np.int64((hashed ^ (hashed >> np.uint64(29))) & np.uint64(mask)) + (value & 7)) & mask  # neighbours share a cache line
     while table[slot] >= 0 and (of_key[table[slot]] != key or of_value[table[slot]] != value):
@@ -63,13 +67,13 @@ def find_slot(table, key, value, of_key, of_value):  # type: ignore[no-untyped-d
 def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, high, forward, zone_key, of_zone, of_op, wrong):  # type: ignore[no-untyped-def]
     """Compute the zones of all values that were observed or acknowledged. Return their number, or -1 if a write is null or a duplicate.
 
-    The first six arguments are the output of `gather`. Clusters are numbered in the order of their `writes` writes, followed by one cluster
-    for the initial value of each of the `keys` keys. `table` is an empty hash table. The output is:
+    The first six arguments are the output of `gather`. Clusters are numbered in the order of their writes, followed by one cluster
+    for the initial value of each key. `table` is an empty hash table. The output is:
 
         low, high, forward, zone_key  zone -> its bounds, whether it is a forward zone, its key
-        of_zone                       zone -> its cluster
-        of_op                         op -> its cluster, or -1 for a read of a value that was never written
-        wrong                         cluster -> whether one of its reads returned before its write was invoked
+        zone_cluster                  zone -> its cluster
+        op_cluster                    op -> its cluster, or -1 for a read of a value that was never written
+        early_read                    cluster -> whether one of its reads returned before its write was invoked
     """
     # For each cluster: the earliest return, the latest call, and the call of its write.
     min_ret, max_call = np.full(writes + keys, NEVER, np.int64), np.full(writes + keys, -1, np.int64)
@@ -79,6 +83,7 @@ def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, 
         of_key[writes + k], min_ret[writes + k] = k, -1
     c = 0
     for i in range(len(call)):
+        # First pass: each write opens a cluster, which is entered in the hash table under its key and value.
         if write[i]:
             of_key[c], of_value[c] = key[i], value[i]
             place = find_slot(table, key[i], value[i], of_key, of_value)
@@ -89,17 +94,21 @@ def compute_zones(call, ret, key, value, null, write, writes, table, keys, low, 
             of_op[i] = c
             c += 1
     for i in range(len(call)):
+        # Second pass: each read joins the cluster of its value. A read of null belongs to the key's initial value.
         if not write[i]:
             c = writes + key[i]
             if not null[i]:
                 c = table[find_slot(table, key[i], value[i], of_key, of_value)]
             of_op[i] = c
+            # A read of an unwritten value, or one that returned before its write began, is a violation by itself.
             if c < 0 or ret[i] < begin[c]:
                 if c >= 0:
                     wrong[c] = True
                 continue
             min_ret[c] = min(min_ret[c], ret[i])
             max_call[c] = max(max_call[c], call[i])
+    # A zone lies between the earliest return and the latest call of its cluster. It is forward if that return comes
+    # first.
     count = 0
     for c in range(writes + keys):
         if min_ret[c] < NEVER:  # otherwise an unobserved write with unknown outcome, which may not have happened

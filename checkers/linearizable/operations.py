@@ -30,6 +30,7 @@ class Operation(NamedTuple):
     a          the value read or written, or the old value of a cas
     b          the new value of a cas
     call, ret  the positions between which it took effect
+    crashed    whether its outcome is unknown, so that it may take effect at any time after `call`, or never
     """
 
     f: str
@@ -37,7 +38,7 @@ class Operation(NamedTuple):
     b: Any
     call: int
     ret: int
-    index: int  # type: ignore[assignment]  # of the invocation
+    index: int  # type: ignore[assignment]  # index of the invocation in the history
     done: int  # index of the completion, -1 if there is none
     process: Any  # with its node, if known
 
@@ -96,8 +97,9 @@ def thaw(value: Any) -> Any:
 def operations_by_key(history: History, keyed: str, failed_cas: str, model: str) -> dict[Any, list[Operation]]:
     """Return the operations of each key in order of invocation. A history without keys has the single key None.
 
-    Reads without a result are dropped. So are failed operations, which had no effect, except for a failed cas if `failed_cas` is
-    "observes". Raises HistoryError for an operation whose value does not fit its function.
+    `keyed`, `failed_cas` and `model` are the register checker's options. Reads without a result are dropped. So are failed operations,
+    which had no effect, except for a failed cas if `failed_cas` is "observes". Raises HistoryError for an operation whose value does not
+    fit its function.
     """
     keys: dict[Any, list[Operation]] = {}
     tuples = keyed == "tuple" or (keyed == "auto" and is_keyed_by_tuples(history.ops, QUERY_FUNCTIONS))

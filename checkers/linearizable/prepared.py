@@ -1,6 +1,7 @@
 """The input and the results of the search of one key, shared by the Python version (search.py) and the compiled one (compiled.py).
 
 Both process the same events, so callers need not know which one answered. Crashed operations that cannot matter are already dropped here.
+A *kind* is a group of crashed operations with equal function and arguments. search.py defines the other terms.
 """
 
 from __future__ import annotations

@@ -86,6 +86,7 @@ def _search_in_python(operations: Sequence[Operation], prepared: Prepared, initi
     strings = any(op.f == APPEND for op in operations)
     liveness = None if exact else _Liveness(operations)
     if crashed > MAX_CRASHED_FOR_DIRECT_SEARCH and not exact and not strings:
+        # An unlimited supply of crashed ops only adds orders, so a failure of this pass is final. A success proves nothing.
         boundless = _Search(CrashedOps(kinds, crashed, boundless=True), liveness, strings, budget)
         stuck = _run_pass(prepared, boundless, initial)
         if stuck is not None:
@@ -125,6 +126,7 @@ def _run_pass(prepared: Prepared, search_pass: _Search, initial: Any) -> Stuck |
         bit = bit_of.pop(at)
         before = frontier
         frontier = search_pass.advance(frontier, bit, now)
+        # No order accounts for this return. Report the states before it, and the ops that could still have taken effect.
         if not frontier:
             states = sorted({repr(config[0]): config[0] for config in before}.items())
             others = [other for other in search_pass.pending.values() if other is not op]
@@ -166,7 +168,16 @@ class _Liveness:
 
 
 class _Search:
-    """One pass of the search: its pending operations, its remaining budget, and the transitions between configurations."""
+    """One pass of the search: its pending operations, its remaining budget, and the transitions between configurations.
+
+    `strings` says that the key has appends. `liveness` is None if states are not to be merged. Before each return, `_group_pending` sets:
+
+        read_only        (bit, op) of the pending reads and failed cas
+        changing         (bit, op) of the other pending ops, in order of return
+        conditional      those of `changing` whose effect depends on the state: cas and appends
+        writes           the mask of the pending writes
+        satisfied_cache  state -> (mask of the `read_only` ops that are legal in it, mask of the writes of that value)
+    """
 
     def __init__(self, crashed: CrashedOps, liveness: _Liveness | None, strings: bool, budget: int) -> None:
         self.crashed, self.liveness, self.budget = crashed, liveness, budget
@@ -196,6 +207,8 @@ class _Search:
             if reached.keep((state, applied, satisfied, used)):
                 waiting.append((state, applied, satisfied, used))
 
+        # Search breadth first from the frontier. Every step applies or uses up an op, or else is subsumed, so the search
+        # ends.
         for config in frontier:
             enter(*config, False)
         for config in waiting:  # `enter` appends to this list
@@ -228,7 +241,7 @@ class _Search:
 
     def _is_needed(self, state: Any, applied: int, satisfied: int) -> bool:
         """Return whether a pending operation needs a state: an unsatisfied read or failed cas that matches, a cas from it, an append."""
-        self._satisfied_by(state, 0)
+        self._satisfied_by(state, 0)  # fills the cache
         if self.satisfied_cache[state][0] & ~satisfied:
             return True
         return any(not applied & bit and step(state, op)[0] for bit, op in self.conditional)
@@ -246,6 +259,8 @@ class _Search:
             if kind in tried:
                 continue
             tried.add(kind)
+            # A cas or an append is tried wherever it is legal. A write is tried only at its own return, or if its value is
+            # needed.
             legal, after = step(state, op)
             if op.f not in OVERWRITING:
                 if legal:
@@ -253,6 +268,8 @@ class _Search:
             elif op_bit == bit or self._is_needed(after, applied, satisfied) or self.crashed.may_need(after, self.strings):
                 # Every other pending write may have taken effect unobserved right before this one, so all become satisfied.
                 found.append((after, applied | op_bit, satisfied | self.writes, used))
+        # Crashed ops never have to take effect, so they are used only to reach a needed state. With appends, any state may
+        # lead to one.
         for after, new_used, wrote in self._crashed_steps(state, used, unseen=bool(self.writes & ~satisfied)):
             if self.strings or self._is_needed(after, applied, satisfied):
                 found.append((after, applied, satisfied | self.writes if wrote else satisfied, new_used))
@@ -267,6 +284,7 @@ class _Search:
             return []
         if not self.strings:
             return self.crashed.find_chains(state, used, unseen)
+        # `find_chains` knows only writes and cas, so with appends the crashed ops are applied one at a time.
         left = self.crashed.find_remaining(used)
         after = [(*step(state, op), used + self.crashed.increment[kind], op.f) for kind, op in enumerate(self.crashed.kinds) if left[kind]]
         return [

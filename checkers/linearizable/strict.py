@@ -2,6 +2,7 @@
 
 The register checker tries this first, whatever was promised. The session guarantees use it when they cannot decide by themselves. Zones
 apply if the written values are unique and no failed cas counts as an observation. Everything else goes to the search.
+zones.py defines zones, search.py configurations, and window.py windows.
 """
 
 from __future__ import annotations
@@ -147,6 +148,7 @@ def _has_observations(history: History, keys: Mapping[Any, Sequence[Operation]])
 
 def _relax_cas(ops: Sequence[Operation], operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations to quote. A cas whose old value was written by none of them becomes a write, which needs no further ops."""
+    # The values that the history writes but the selected ops do not.
     absent = {op.written for op in operations if op.f != READ} - {op.written for op in ops if op.f != READ}
     ops = [op for op in ops if op.call >= 0]
     return [op._replace(f=WRITE, a=op.b, b=None) if op.f == CAS and op.a in absent else op for op in ops]

@@ -1,7 +1,8 @@
 """Verifies a witness by brute force on only the quoted operations.
 
 This confirms a violation independently: the quoted operations are in the history, they have no legal order, and no omitted operation could
-give them one. It shares nothing with zones.py, search.py or window.py, only the parsing in operations.py.
+give them one. (An operation is *quoted* if the witness lists it.) It shares nothing with zones.py, search.py or window.py, only the
+parsing in operations.py.
 
 If a history has a legal order, it still has one after omitting any of these:
 
@@ -55,7 +56,11 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _match_quote(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) -> Operation | None:
-    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it."""
+    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it.
+
+    `recorded` maps call positions to operations. `quote` has the keys f, a, b, call and ret, as in `Operation`; a ret of None means
+    pending.
+    """
     op = recorded.get(quote["call"])
     if op is None:
         return None
@@ -72,6 +77,8 @@ def _are_omissions_safe(recorded: Sequence[Operation], quoted: Sequence[Operatio
     """Return whether the rules in the module's docstring allow every omission."""
     held = [op for op in quoted if op.f == HELD]
     begin = held[0].call if held else -1
+    # A `held` read replaces the history before it, which is sound only if every quoted observation began after it
+    # returned.
     if len(held) > 1 or (held and any(op.f in (READ, CAS, FAILED_CAS) and op.call < held[0].ret for op in quoted)):
         return False
     end = max((op.ret for op in quoted if not op.crashed), default=-1)
@@ -80,7 +87,10 @@ def _are_omissions_safe(recorded: Sequence[Operation], quoted: Sequence[Operatio
     texts = [op.a for op in quoted if op.f == READ]
     appended = any(op.f == APPEND for op in quoted)
     strings = any(op.f == APPEND and op.call <= end and op.ret >= begin for op in recorded)
+    # A failed cas, or a cas on strings with appends, may depend on any change, so then no change may be omitted.
     strict = any(op.f == FAILED_CAS or (strings and op.f == CAS) for op in quoted)
+    # Reject the witness if it omits a change that overlaps the window and could have produced a value that a quoted op
+    # needs.
     for op in recorded:
         if op.call in calls or op.call > end or op.ret < begin or op.f in (READ, FAILED_CAS):
             continue
@@ -96,6 +106,7 @@ def _has_legal_order(ops: Sequence[Operation], initial: Any) -> bool:
     dead_ends: set[tuple[frozenset[int], Any]] = set()
 
     def can_complete(left: frozenset[int], state: Any) -> bool:
+        # Only crashed ops may be left over, so the order is complete once no completed op remains.
         first_return = min((ops[i].ret for i in left if not ops[i].crashed), default=None)
         if first_return is None:
             return True

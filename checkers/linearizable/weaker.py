@@ -27,6 +27,7 @@ def resolve_object_model(expected: str) -> str:
 def make_weaker_checker(model: str, sessions: Mapping[str, Any], options: Mapping[str, Any]) -> Checker | None:
     """Return the checker for a model of single objects, or None if there is none.
 
+    `options` has the register options register, keyed, initial, failed_cas and nil.
     `sessions` has the options `versions` and `one_order`, which go to the checkers that take them.
     """
     from splitbrain.checkers.sequential.checker import CausalRegister, PramRegister, SequentialRegister
@@ -56,6 +57,7 @@ def check_weaker_model(checker: Checker | None, model: str, history: History, co
         return Verdict("unknown", reason=reason, not_models=strict.not_models, facts=facts)
     verdict = checker.check(history, context)
     verdict.facts = {**facts, **verdict.facts}
+    # The weaker model was not shown to be violated, so the linearizability anomalies are reported for information.
     if verdict.valid is not False:
         if verdict.valid is True and allowed:
             verdict.reason = f"{allowed}, which {model} does not promise"

@@ -28,6 +28,8 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, initial: object
     window = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
     window = [op for op in window if op.f not in (READ, FAILED_CAS) or not op.crashed]
     searcher = _BudgetedSearch(initial)
+    # Two rounds, each with coarse steps first and then single ops. Each step keeps its result only if the violation
+    # remains.
     for anchor in (True, False):
         if len(window) > SMALL_WINDOW_OPS:
             window = _restrict_values(window, stuck, searcher)
@@ -37,7 +39,7 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, initial: object
 
 
 class _BudgetedSearch:
-    """Runs searches on candidate windows within one shared budget."""
+    """Runs searches on candidate windows within one shared budget: `left` configurations, in at most `tries` more searches."""
 
     def __init__(self, initial: object) -> None:
         self.initial, self.left, self.tries = initial, MAX_CONFIGS, MAX_SEARCHES
@@ -60,9 +62,11 @@ def _restrict_values(window: list[Operation], stuck: Stuck, searcher: _BudgetedS
     """Try to keep only the writes and the operations that need one of a few values. A cas from another value is relaxed to a write."""
     near: list[object] = [stuck.op.a, *stuck.states, *(op.a for op in stuck.pending if op.f in (READ, CAS))]
     values = list(dict.fromkeys(near))
+    # Try the stuck op's value alone, then two values, then all that were involved when the search got stuck.
     for count in sorted({1, 2, len(values)}):
         few = set(values[:count])
         part = [_as_write(op) if op.f == CAS and op.a not in few else op for op in window if op.f not in (READ, FAILED_CAS) or op.a in few]
+        # A crashed write whose value no remaining op needs can go too, unless a failed cas or an append could observe it.
         needed = {op.a for op in part if op.f in (READ, CAS)}
         strict = any(op.f in (FAILED_CAS, APPEND) for op in part)
         part = [op for op in part if strict or not op.crashed or op.f in (READ, HELD) or op.written in needed]
@@ -96,7 +100,9 @@ def _start_at_anchor(window: list[Operation], stuck: Operation, searcher: _Budge
         if back >= len(reads):
             return None
         anchor = reads[back]
+        # Drop what returned before the anchor began, and the reads that may have come before it. Overlapping writes stay.
         part = [op for op in window if op.ret > anchor.call and (op.f not in (READ, FAILED_CAS) or op.call > anchor.ret)]
+        # Try the latest reads one by one, then go back in growing steps.
         back += 1 + back // 3
         if any(op.f == CAS and op.call < anchor.ret for op in part):
             continue  # the cas may be before or after the anchor, so it can be neither kept nor dropped
@@ -125,7 +131,7 @@ def _may_produce(op: Operation, text: object) -> bool:
 
 
 def _drop_ops(window: list[Operation], keep: Operation, searcher: _BudgetedSearch) -> list[Operation]:
-    """Drop operations while the violation remains, in chunks of halving size. `keep`, where the search got stuck, always stays."""
+    """Drop operations while the violation remains, in chunks of halving size. `stuck_op`, where the search got stuck, always stays."""
     chunk = len(window)
     while searcher.left and searcher.tries:
         droppable = [op for i, op in enumerate(window) if op.index != keep.index and is_removable(op, window[:i] + window[i + 1 :])]

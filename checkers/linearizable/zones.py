@@ -35,15 +35,28 @@ START = -1  # the initial value's write: called and returned before everything
 
 
 class Conflict(NamedTuple):
-    """A few operations without a linearization, and the violated rule."""
+    """A few operations without a linearization, and the violated rule.
 
-    rule: str  # unwritten | early-read | two-cas | cycle | order | overlap | inside
+    The rules are:
+
+        unwritten   an op saw a value that nothing wrote
+        early-read  an op saw a value and returned before the write of that value was invoked
+        two-cas     two cas replaced the same value
+        cycle       cas operations form a cycle that no write leads into
+        order       real time contradicts the order of the values within a chain
+        overlap     the forward zones `first` and `second` overlap
+        inside      the backward zone `second` lies inside the forward zone `first`
+    """
+
+    rule: str
     ops: list[Operation]
     first: Sequence[Operation] = ()  # the ops that make the first zone: [earliest return, latest call]
     second: Sequence[Operation] = ()
 
 
 class _Zone(NamedTuple):
+    """The zone [low, high] of one chain."""
+
     low: int
     high: int
     ops: list[Operation]  # of the whole chain, in chain order
@@ -74,6 +87,7 @@ def _find_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | 
     for op in operations:
         if op.f != READ:
             writer[op.written] = op
+    # Group the reads and cas by the value that they saw. That value must have been written.
     observers: dict[Any, list[Operation]] = {}
     for op in operations:
         if op.f != WRITE:
@@ -87,16 +101,19 @@ def _find_conflict(operations: Sequence[Operation], initial: Any) -> Conflict | 
     clusters: dict[Any, list[Operation]] = {}
     following: dict[Any, Operation] = {}
     for value, write in writer.items():
+        # A crashed write that nobody observed is taken never to have happened.
         if write.crashed and value not in observed:
             continue
         if write.f == CAS and write.a not in writer:
             return Conflict("unwritten", [write])
         clusters[value] = [write, *(op for op in observers.get(value, ()) if op.f == READ)]
         changes = [op for op in observers.get(value, ()) if op.f == CAS and not (op.crashed and op.b not in observed)]
+        # A value is written once and never returns, so only one cas can replace it.
         if len(changes) > 1:
             return Conflict("two-cas", [write, *changes[:2]])
         if changes:
             following[value] = changes[0]
+    # Nothing can see a value before its write is invoked. The zone rules assume this.
     for value, cluster in clusters.items():
         for op in (*cluster[1:], *([following[value]] if value in following else ())):
             if op.ret < cluster[0].call:
@@ -108,6 +125,7 @@ def _find_observed_values(observers: dict[Any, list[Operation]], writer: dict[An
     """Return the values seen by a read, or by a cas that certainly took effect: it completed, or its own new value was seen."""
     observed: set[Any] = set()
     waiting = [op for ops in observers.values() for op in ops if not op.crashed]
+    # Follow crashed cas backwards: if its new value was seen, it took effect, and so it saw its own old value.
     while waiting:
         op = waiting.pop()
         if op.a not in observed:
@@ -127,6 +145,7 @@ def _check_chains(
     for value, cluster in clusters.items():
         if cluster[0].f == CAS:
             continue  # inside another chain
+        # Each plain write starts a chain. No other write can come between its clusters, so the chain has a single zone.
         chain = [cluster]
         link = following.get(value)
         while link is not None:
@@ -146,12 +165,14 @@ def _check_chains(
 
 def _find_cas_cycle(writes: Sequence[Operation], writer: dict[Any, Operation]) -> list[Operation]:
     """Return cas operations that form a cycle, starting with the earliest call."""
+    # Walk back from each cas to the writer of its old value. `rooted` has the values known to lead back to a plain write.
     rooted: set[Any] = set()
     for op in writes:
         path: dict[Any, Operation] = {}
         while op.f == CAS and op.b not in path and op.b not in rooted:
             path[op.b] = op
             op = writer[op.a]
+        # The walk met its own path. The cycle is the rest of the path from there, reversed into the order of the changes.
         if op.f == CAS and op.b not in rooted:
             values = list(path)
             members = [path[value] for value in values[values.index(op.b) :]][::-1]
@@ -165,6 +186,7 @@ def _check_chain_order(chain: list[list[Operation]]) -> Conflict | None:
     """Return a conflict if an operation returned before one that must precede it in the chain was invoked."""
     if len(chain) == 1:
         return None
+    # `latest` is the op with the latest call in the earlier clusters. All of those must precede every op of this cluster.
     latest: Operation | None = None
     for i, cluster in enumerate(chain):
         for op in cluster:
@@ -190,6 +212,7 @@ def _select_with_links(chain: list[list[Operation]], wanted: set[Operation]) -> 
 def _compare_zones(zones: list[_Zone]) -> Conflict | None:
     """Return a conflict if two forward zones overlap or a backward zone lies inside a forward one."""
     forward = sorted((zone for zone in zones if zone.least.ret < zone.most.call), key=lambda zone: zone.low)
+    # The zones are sorted by their start, so if any two overlap, two adjacent ones do.
     for before, after in pairwise(forward):
         if after.low < before.high:
             return Conflict(
@@ -216,6 +239,7 @@ def _select_zone_witness(zone: _Zone) -> list[Operation]:
     """Return the fewest operations of a chain that have the same zone: its two extremes, and the writes and cas that connect them."""
     if zone.ops[0] is not None and all(op.f != CAS for op in zone.ops):
         return list(dict.fromkeys([zone.ops[0], zone.least, zone.most]))
+    # Split the ops into clusters again: each write or cas starts one.
     chain: list[list[Operation]] = []
     for op in zone.ops:
         if op.f != READ:

@@ -4,8 +4,9 @@ With unique values, each remove and each read belongs to one add, so no search o
 history to a few bounds per value. queue.py, stack.py, priority_queue.py and set_object.py each state one object's rule and why it is right.
 crashed.py handles removes with an unknown outcome, and fast.py runs the same rules on arrays.
 
-In this package a *look* is an operation that observes a value without changing anything (peek, contains), a *hole* is a remove or peek that
-found the object empty, and a *missing* operation is a crashed remove: one whose outcome, and therefore whose value, is unknown.
+An *act* is one parsed operation (operations.py). To *have an order* is to have a linearization, and a *conflict* is a few acts that have
+none. In this package a *look* is an operation that observes a value without changing anything (peek, contains), a *hole* is a remove or
+peek that found the object empty, and a *missing* operation is a crashed remove: one whose outcome and value are unknown.
 
 Each key is checked separately. A violation rules out linearizable and strict-serializable. Keys with repeated values go to the complete
 search. The verdict is `unknown` if that runs out of budget, or if nothing was observed.

@@ -2,6 +2,9 @@
 
 Linearizability is local (Herlihy & Wing 1990, theorem 1), so each key is checked separately: by its object's monitor (queue.py, stack.py,
 priority_queue.py, set_object.py) or, if values repeat, by the complete search.
+
+A *part* is what is checked on its own: a key or, for a set, one element of a key. A *window* is a shrunk conflict (window.py). The
+package's docstring defines acts and conflicts.
 """
 
 from __future__ import annotations
@@ -77,7 +80,8 @@ class Monitor:
         if prefiltered is not None and history.columns is not None:
             left = History(history.columns.ops(prefiltered.left))
             results = self._check_keys(acts_by_key(left, self.object_, "tuple" if history.columns.pairs else self.keyed))
-            # If the plain rules confirm fewer conflicts than the fast path found, check the whole history instead.
+            # The ops that the fast path selected were just checked again in Python. Trust the selection only if that confirms as many
+            # conflicts as the fast path found. Otherwise check the whole history.
             if len(results.bad) + len(results.spent) >= prefiltered.conflicts:
                 return self._verdict(results._replace(keys=prefiltered.keys, seen=prefiltered.seen), context)
         return self._verdict(self._check_keys(acts_by_key(history, self.object_, self.keyed)), context)
@@ -164,6 +168,9 @@ class Monitor:
         if found is None:
             return None
         crashed_remove = next((act for act in acts if act.kind == CRASHED_REMOVE), None)
+        # "crowded" (too few crashed removes) already has only the ops that set the deadlines. "choices" (every assignment
+        # failed) must be shrunk with the full procedure. Any other conflict holds whatever the crashed removes took, which
+        # is cheaper to test.
         if found.rule == "crowded":
             return self.build_anomaly(key, found, found.acts, acts)
         if found.rule == "choices":

@@ -1,5 +1,6 @@
 """Interval covering: finds the gaps at which an object may have been empty, and the fewest values that cover a range of gaps.
 
+A *gap* is the moment between two consecutive calls or returns, and a *row* is the number of a value in the table.
 A value *covers* the gaps of its critical interval, [inside, leaving), in which it was certainly in the object (see table.py). An "empty"
 answer needs a gap that no value covers. If there is none, a few covering values are the witness.
 
@@ -97,6 +98,8 @@ def find_blocking_set(
     chosen = {start: None}
     waiting = [start]
     for row in waiting:  # the loop appends to this list
+        # Each row is blocked in at least one window. Add the rows that cover the first such window; they need blockers in
+        # turn.
         covers = (cover(begin, end, row) for begin, end in windows(row))
         found = next(found for found in covers if found is not None)
         waiting += [other for other in found if other not in chosen]

@@ -1,5 +1,7 @@
 """Handles crashed removes. Each may have removed, at any later time, any value that no other operation removed, or may have done nothing.
 
+An *assignment* says which crashed remove took which value. Parameters named `missing` are crashed removes, in order of invocation.
+
 A monitor must know which remove took which value, so `decide_with_crashes` tries these steps in turn:
 
 1. If there is an order without the crashed removes, the history has one: they need not have taken effect.
@@ -42,21 +44,27 @@ class Undecided(Exception):
 def decide_with_crashes(acts: Sequence[Act], rule: Rule) -> Conflict | None:
     """Return a conflict, or None if the operations have an order. The values must be unique. Raises Undecided."""
     table = build_table(acts)
+    # Step 1. No crashed remove can repair a conflict within a single value, which `build_table` returns instead of a
+    # table.
     found = table if isinstance(table, Conflict) else rule(table)
     if found is None or isinstance(table, Conflict) or not table.missing:
         return found
+    # Step 2. The earliest crashed remove stands in for all of them, and may take any number of values.
     missing, unremoved = [act for _, act in table.missing], _list_unremoved(table)
     relaxed = find_relaxed_conflict(acts, missing[0], rule)
     if relaxed is not None:
         return relaxed
+    # Step 3: compare the deadlines with the invocations of the crashed removes.
     keys, fronts = rule.fronts(table)
     served, late = assign_by_deadline(table, keys, fronts)
     if late:
         return _build_deadline_conflict(table, late, find_binding_fronts(table, keys, fronts, late))
+    # Steps 4 and 5 try likely assignments. One that works proves that there is an order; one that fails proves nothing.
     if _check_assignment(acts, {table.adds[row].value: missing[number] for row, number in served.items()}, rule) is None:
         return None
     if _assign_greedily(acts, missing, rule):
         return None
+    # Step 6. Each crashed remove takes one of the unremoved values or none, which bounds the number of assignments.
     if (len(unremoved) + 1) ** len(missing) > MAX_ASSIGNMENTS:
         raise Undecided
     if any(_check_assignment(acts, chosen, rule) is None for chosen in _iter_assignments(unremoved, missing)):

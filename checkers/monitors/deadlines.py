@@ -10,7 +10,8 @@ Only necessary conditions are used. If x was certainly inside and ahead of y whe
 - Stack: y was inside before x was pushed, and a pop or peek of y began after x was inside. Then x left before that operation returned.
 - Any object: an operation that found it empty began after x was inside. Then x left before that operation returned.
 
-All four have one form, a `Front`: each object gives its values integer keys such that "x is ahead of y" is a comparison of keys.
+All four have one form, a `Front`: an event that shows y at the front of the object, or the object empty. Each object gives its values
+integer sort keys (unrelated to the keys of a history), so that "x is ahead of y" is a comparison. table.py defines ranks, gaps and rows.
 
 Example: 1, 2 and 3 are enqueued in turn, and a dequeue returns 3. Its return is the deadline of both 1 and 2, so two crashed dequeues must
 have been invoked before it.
@@ -33,11 +34,11 @@ def fill_deadlines(
     tree: MutableSequence[int],
     found: MutableSequence[int],
 ) -> None:
-    """Fill `found` with the deadline of each value x, in O((values + fronts) log gaps).
+    """Fill `deadlines` with the deadline of each value x, in O((values + fronts) log gaps).
 
     keys, inside       one entry per value, sorted by key; `inside` is the rank from which it is certainly inside
-    before, at, until  one entry per front y, sorted by `before`; see `Front`
-    tree, found        both filled with the rank that means "never"; `tree` has one entry more than there are gaps
+    front_*            the fields of `Front`, one entry per front y, sorted by `front_before`
+    tree, deadlines    both filled with the rank that means "never"; `tree` has one entry more than there are gaps
     """
     # Sweep the values by key, inserting each front once its `before` is below the key. `tree` is a Fenwick tree of the
     # smallest `until`, indexed by `at` in reverse, so that a prefix query covers the fronts with at >= inside[x].
@@ -49,6 +50,7 @@ def fill_deadlines(
                 tree[place] = min(tree[place], until[y])
                 place += place & -place
             y += 1
+        # The deadline of x is the earliest `until` of the inserted fronts that began once x was inside.
         place = size - inside[x]
         while place > 0:
             found[x] = min(found[x], tree[place])
@@ -91,6 +93,7 @@ def assign_by_deadline(table: Table, keys: Sequence[int], fronts: Sequence[Front
     found, never = [table.end] * len(rows), table.end
     columns = ([front.before for front in fronts], [front.at for front in fronts], [front.until for front in fronts])
     fill_deadlines([keys[row] for row in rows], [table.inside[row] for row in rows], *columns, [never] * (never + 1), found)
+    # Only values with a deadline need a crashed remove. The others may stay forever.
     due = [at for at, deadline in enumerate(found) if deadline < never]
     order, served = match_deadlines([found[at] for at in due], [call for call, _ in table.missing])
     chosen = [rows[due[at]] for at in order]

@@ -1,7 +1,7 @@
 """Explains a violation in sentences that a person can check against the history.
 
 "Not linearizable" explains nothing. A message must say which value was added first, and which remove came too early. There is one sentence
-for each rule, and it names the operations that show the violation.
+for each rule, and it names the operations that show the violation. `Conflict` in table.py lists the rules.
 """
 
 from __future__ import annotations
@@ -79,6 +79,8 @@ def _explain_single_value(found: Conflict, noun: str) -> str:
 def _explain_stack(acts: Sequence[Act], crashed: Sequence[Act]) -> str:
     """Explain a stack's conflict, briefly in the most common case: another value was above the one that was popped or seen."""
     adds = {act.value: act for act in acts if act.kind == ADD}
+    # Look for a pop or peek, and another value that was pushed after its value, was inside before it began, and stayed
+    # until it had returned.
     for out in sorted((act for act in acts if act.kind in (REMOVE, PEEK)), key=lambda act: act.ret):
         for above, push in adds.items():
             later = [act for act in acts if act.kind in (REMOVE, PEEK) and act.value == above]

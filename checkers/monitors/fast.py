@@ -4,6 +4,7 @@ It checks a million operations in a fraction of a second, where plain Python tak
 only as a prefilter that finds the few operations without an order. The rest of the package, the *plain* path, explains those, and checks
 every unusual history (a value added twice, invocations and completions that do not pair up).
 
+table.py defines rows, ranks, gaps and the bounds of a value. A *line* is an invocation or a completion in the history.
 In `columns.kind`, 0 is invoke, 1 ok, 2 fail and 3 info. `partner` has the line of each invocation's completion, or -1.
 """
 
@@ -69,6 +70,7 @@ def prefilter_container(columns: Columns, object_: str, names: Mapping[str, str]
     count, keys = len(columns.kind), columns.keys
     adds = int(((columns.kind == 0) & (role == kernels.ADDS)).sum())
     queries = int(((columns.kind == 0) & (role != kernels.ADDS)).sum())
+    # Group the lines by key. With one key they are in order already.
     order, starts = np.arange(count), np.array([0, count])
     local = order
     if keys > 1:
@@ -83,6 +85,7 @@ def prefilter_container(columns: Columns, object_: str, names: Mapping[str, str]
     kernels.fill_tables(order, local, starts, *read, *by_row, *by_look, *by_key)
     tables = _AllKeysTable(object_, smallest, by_row, by_look, by_key)
     crashed = (columns.kind == 0) & (role == kernels.REMOVES) & ((partner < 0) | (columns.kind[partner] == 3))
+    # Apply the rule to each key, and collect the lines that the plain path must examine.
     left, conflicts = [np.empty(0, np.int64)], 0
     for key in range(keys):
         key_lines = order[starts[key] : starts[key + 1]]
@@ -116,6 +119,7 @@ def _select_conflict_ops(columns: Columns, role: NDArray[np.int8], partner: Numb
     done = partner[invoked]
     outcome = np.where(done >= 0, columns.kind[done], 3)
     adding = role[invoked] == ADDS
+    # An add has its value on the invocation, and a remove or peek on the completion.
     seen = np.where(adding, invoked, done)
     chosen = np.isin(columns.value[seen], found.values) & ~columns.null[seen] & (adding | (outcome == 1)) & (outcome != 2)
     chosen |= ~adding & (outcome == 3)
@@ -125,7 +129,7 @@ def _select_conflict_ops(columns: Columns, role: NDArray[np.int8], partner: Numb
 
 
 class _AllKeysTable:
-    """Applies one object's rule to each key in the table of all keys."""
+    """Applies one object's rule to each key in the table of all keys. The attributes are the outputs of `fill_tables` in kernels.py."""
 
     def __init__(self, object_: str, smallest: bool, by_row: list[Numbers], by_look: list[Numbers], by_key: list[Numbers]) -> None:
         self.object_, self.smallest = object_, smallest
@@ -134,7 +138,7 @@ class _AllKeysTable:
         self.rows, self.looks, self.holes, self.status, self.wrong = by_key
 
     def check_key(self, key: int, end: int, calls: Numbers) -> _Conflict | None:
-        """Return the conflict of one key, or None. The key has `end` lines, and `calls` are the invocations of its crashed removes."""
+        """Return the conflict of one key, or None. The key has `end` lines, and its crashed removes begin at `crashed_calls`."""
         import numpy as np
 
         from splitbrain.checkers.monitors.kernels import BAD, NEEDS_PLAIN
@@ -143,6 +147,7 @@ class _AllKeysTable:
             return _WHOLE_KEY
         if self.status[key] == BAD:
             return _Conflict(self.wrong[key : key + 1])
+        # Cut this key's table out of the table of all keys. The peeks then refer to rows counted from the key's first.
         rows, looks, holes = (slice(at[key], at[key + 1]) for at in (self.rows, self.looks, self.holes))
         value, (called, inside, leaving, gone, first) = self.value[rows], (column[rows] for column in self.bounds)
         look = [self.look[0][looks] - rows.start, self.look[1][looks], self.look[2][looks]]
@@ -179,7 +184,7 @@ class _KeyTable(NamedTuple):
         return self._check_empty_answers()
 
     def find_conflict_with_crashes(self, object_: str, smallest: bool, calls: Numbers) -> _Conflict | None:
-        """Return the conflict given crashed removes invoked at `calls`, or None.
+        """Return the conflict given crashed removes invoked at `crashed_calls`, or None.
 
         These are steps 2 to 4 of crashed.py. If they do not decide, the whole key goes to the plain path.
         """
@@ -188,10 +193,12 @@ class _KeyTable(NamedTuple):
         from splitbrain.checkers.monitors.deadlines import match_deadlines
         from splitbrain.checkers.monitors.kernels import fill_deadlines
 
+        # Step 2: let every value without a known remove leave once the first crashed remove is invoked.
         unremoved = np.flatnonzero(self.leaving == self.end)
         relaxed = self._assume_removed(unremoved, np.full(len(unremoved), calls[0])).find_conflict(object_, smallest)
         if relaxed is not None:
             return relaxed
+        # Step 3: compute the deadlines. `fill_deadlines` needs both the values and the fronts sorted by key.
         keys, fronts = self._fronts(object_, smallest)
         unremoved = unremoved[np.argsort(keys[unremoved], kind="stable")]
         fronts = fronts[:, np.argsort(fronts[0], kind="stable")]
@@ -200,8 +207,11 @@ class _KeyTable(NamedTuple):
         due = np.flatnonzero(found < self.end)
         order, served = match_deadlines(found[due].tolist(), calls.tolist())
         rows = unremoved[due[order]]
+        # Step 4: there are enough crashed removes. If this assignment has a conflict, another may not, so the plain path
+        # decides.
         if served == len(rows):
             return self._assume_removed(rows, calls[:served]).find_conflict(object_, smallest) and _WHOLE_KEY
+        # These values must share too few crashed removes. The conflict also needs the events that set their deadlines.
         late = rows[: served + 1]
         sources = [self._find_binding_source(keys, fronts, row) for row in late.tolist()]
         others = [front for front in sources if front < len(self.value)]
@@ -212,6 +222,7 @@ class _KeyTable(NamedTuple):
         """Return the table in which these rows are taken by crashed removes invoked at `calls`."""
         import numpy as np
 
+        # As in table.py, a value leaves no earlier than the latest call of its add, its peeks and its remove.
         leaving = self.leaving.copy()
         leaving[rows] = np.maximum(calls, self.called[rows])
         seen = np.full(len(self.value), -1, np.int64)
@@ -227,6 +238,7 @@ class _KeyTable(NamedTuple):
         import numpy as np
 
         rows = np.arange(len(self.value))
+        # These are the same keys and fronts as `list_fronts` builds in the module of each object.
         if object_ == "queue":
             keys = np.ones(len(rows), np.int64)
             out = rows[self.first < self.end]
@@ -263,6 +275,7 @@ class _KeyTable(NamedTuple):
 
         ordered = rows[np.argsort(self.inside[rows], kind="stable")]
         leaving = self.leaving[ordered]
+        # Mark each row that lasts longer than all before it. The best row of a prefix is then its last marked one.
         longer = np.concatenate([[True], leaving[1:] > np.maximum.accumulate(leaving)[:-1]])[: len(ordered)]
         best = ordered[np.maximum.accumulate(np.where(longer, np.arange(len(ordered)), 0))]
         return CoverIndex(self.inside[ordered], best, self.leaving)
@@ -326,6 +339,7 @@ class _KeyTable(NamedTuple):
 
         rows, looks = len(self.value), len(self.look[0])
         segment, count = number_segments(self.inside, self.leaving, np.zeros(self.end + 1, np.int64))
+        # Allocate the working arrays of peel.py. `size` is the number of segments, rounded up to a power of two.
         size = 1 << max(0, int(count - 1).bit_length())
         capacity = 2 * rows + 2 * looks
         out = np.zeros(rows, np.bool_)
@@ -336,6 +350,7 @@ class _KeyTable(NamedTuple):
         left = peel_values(*bounds, segment, count, *self._link_peeks(), froms, tos, *work, np.zeros(looks, np.bool_), *later, out)
         if not left:
             return None
+        # Many values may remain. As the witness, find a few that block each other.
         stuck = np.flatnonzero(~out)
 
         cover_index = self._build_cover_index(stuck)
@@ -377,6 +392,7 @@ def prefilter_set(columns: Columns, names: Mapping[str, str], keyed: str) -> Pre
     bad = np.zeros(capacity, np.int8)
     known = (adds, removes, begun, entered, seen, left, removal, odd, number)
     kernels.check_elements(count, columns.kind, role, columns.result, partner, *known, bad)
+    # Hand over all ops on elements that have a violation, or that the simple rule cannot decide.
     invoked = np.flatnonzero((columns.kind == 0) & (number >= 0))
     wanted = invoked[bad[number[invoked]] > 0]
     done = partner[wanted]

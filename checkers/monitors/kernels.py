@@ -11,7 +11,7 @@ These input arrays have one entry per line of the history:
     result            a set's answer: 0 none, 1 true, 2 false, 3 [element, true], 4 [element, false]
     partner           the line of an invocation's completion, or -1
 
-`table` is an empty hash table, which maps (key, value) to a row of `of_key` and `of_value`.
+`table` is an empty hash table, which maps (key, value) to a row of `row_key` and `row_value`.
 """
 
 from __future__ import annotations
@@ -54,10 +54,10 @@ def fill_tables(  # type: ignore[no-untyped-def]
 ):  # fmt: skip
     """Fill the tables of all keys, as table.py does for one. Ranks are the line numbers within a key (`local`).
 
-    of_key ... first       one row per add; table.py explains the bounds
+    row_key ... first      one row per add; table.py explains the bounds
     look_*, hole_*         one entry per peek (row, from, to), and per "empty" answer (line, from, to)
     rows, looks, holes     key -> where its rows, peeks and "empty" answers begin
-    status, wrong          key -> its status, and the wrong value if that is BAD
+    status, bad_value      key -> its status, and the wrong value if that is BAD
     """
     r = w = h = 0  # the next free row, peek and "empty" answer
     for k in range(len(starts) - 1):
@@ -66,6 +66,7 @@ def fill_tables(  # type: ignore[no-untyped-def]
         rows[k], looks[k], holes[k], status[k] = r, w, h, FINE
         for at in range(a, b):
             i = order[at]
+            # First pass: each add that did not fail gets a row. `end` means "never", until a remove or peek gives a bound.
             if kind[i] != 0 or role[i] != ADDS:
                 continue
             done = partner[i]
@@ -84,6 +85,7 @@ def fill_tables(  # type: ignore[no-untyped-def]
             continue
         for at in range(a, b):
             i = order[at]
+            # Second pass: each successful remove or peek narrows the bounds of its value, or is an "empty" answer.
             if kind[i] != 0 or role[i] == ADDS:
                 continue
             done = partner[i]
@@ -114,6 +116,7 @@ def fill_tables(  # type: ignore[no-untyped-def]
             if gone[row] < end:
                 leaving[row] = max(leaving[row], look_call[look])
                 look_ret[look] = min(look_ret[look], gone[row])
+        # A value is certainly inside once any op on it has returned, even if its add has not.
         for row in range(rows[k], r):
             inside[row] = min(inside[row], first[row])
     rows[-1], looks[-1], holes[-1] = r, w, h
@@ -126,11 +129,11 @@ def collect_elements(  # type: ignore[no-untyped-def]
     """Collect the bounds of each element of a set. Return the number of elements, or -1 for an unusual op (a null, another element).
 
     adds, removes  element -> how many adds and removes may have changed it
-    odd            element -> whether one of those succeeded without an answer
+    no_answer      element -> whether one of those succeeded without an answer
     begun          element -> the call of its add
     entered, seen  element -> the earliest return and the latest call of the operations that imply its presence
     left, removal  element -> the call and the return of its remove
-    number         line of an invocation -> its element, or -1 if the operation does not count
+    element_of     line of an invocation -> its element, or -1 if the operation does not count
     """
     count, never = 0, len(kind)
     for i in range(len(kind)):
@@ -144,6 +147,7 @@ def collect_elements(  # type: ignore[no-untyped-def]
         if outcome == 2 or (outcome == 3 and role[i] == LOOKS):
             continue
         answer = result[done] if outcome == 1 else 0
+        # Unless the completion is a bare true or false, it must repeat the element of the invocation.
         if outcome == 1 and (answer == 0 or answer > 2) and (null[done] or value[done] != value[i]):
             return -1
         answer = answer - 2 if answer > 2 else answer  # now 0 is none, 1 true, 2 false
@@ -159,6 +163,8 @@ def collect_elements(  # type: ignore[no-untyped-def]
             count += 1
         number[i] = element
         ret = done if outcome == 1 else never
+        # The element was present at some moment of an add or remove that may have changed the set, of a contains that
+        # answered true, and of an add that answered false.
         implies_present = False
         if role[i] != LOOKS and answer != 2:
             odd[element] = odd[element] or (outcome == 1 and answer == 0)
@@ -187,6 +193,8 @@ def check_elements(  # type: ignore[no-untyped-def]
     """
     never = len(kind)
     for element in range(count):
+        # It is a violation if the element was present without an add, before its add was invoked, or after its remove
+        # returned.
         if odd[element] or adds[element] > 1 or removes[element] > 1:
             bad[element] = 2
         elif adds[element] == 0:

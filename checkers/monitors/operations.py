@@ -45,6 +45,8 @@ class Act(NamedTuple):
 
     kind    ADD, REMOVE or PEEK of `value`; EMPTY for a remove or peek that found nothing; CRASHED_REMOVE for a crashed remove, which may
             have removed any value; for a set also CONTAINS
+    call    the position of the invocation; `ret` is that of the completion, or INFINITY if the outcome is unknown
+    f       the operation's name in the history
     result  for a set, the answer: True if the element was added, removed or present, False if it was not, None if unknown
     index   the index of the invocation
     done    the index of the completion, or -1

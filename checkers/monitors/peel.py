@@ -4,23 +4,26 @@ Removing a value uncovers moments, which may free other values. Coverage only de
 is freed once: O((values + peeks) log n) in all. The functions are plain loops over integers, so that they run both as Python on lists and
 compiled on arrays.
 
+table.py defines gaps, rows and critical intervals. An operation *has a moment* if it has a gap that no other remaining value covers.
+
 Consecutive gaps with the same coverage form a *segment*, whose *depth* is the number of critical intervals that cover it. A *window* is the
 range of segments in which a push, pop or peek (look) must take effect. Two binary trees, stored as arrays with the root at 1, do the work:
 
-- `low` and `add` are a segment tree of depths with range updates. add[node] applies to the node's whole range, and low[node] is the minimum
-  depth in that range, not counting the `add` of its ancestors. So low[1] == 0 means that some segment is newly uncovered.
-- `latest` has the windows sorted by start as leaves, and the maximum end in each node. It finds the windows that contain a segment.
+- `min_depth` and `delta` are a segment tree of depths with range updates. delta[node] applies to the node's whole range, and
+  min_depth[node] is the minimum depth in that range, not counting the `delta` of its ancestors. So min_depth[1] == 0
+  means that some segment is newly uncovered.
+- `max_end` has the windows sorted by start as leaves, and the maximum end in each node. It finds the windows that contain a segment.
 
 The other arrays of `peel_values`, besides the bounds of table.py, are:
 
     segment               gap -> its segment; there are `count` segments
-    head, after           one linked list of peeks per row: row -> a peek, peek -> the next one; -1 ends a list
+    head, next_peek       one linked list of peeks per row: row -> a peek, peek -> the next one; -1 ends a list
     look_from, look_to    peek -> its range of segments
     begins, ends, owners  window -> its range of segments, and its row (for a peek, the number of rows plus the peek)
     met                   peek -> whether it has a moment
     need                  row -> how many of its push and pop still lack a moment
     todo                  the rows whose push and pop have a moment, and that wait only for their peeks
-    out                   row -> whether it has been peeled off; this is the result
+    peeled                row -> whether it has been peeled off; this is the result
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ def number_segments(inside: Ints, leaving: Ints, segment: Work) -> tuple[Work, i
 
     Return (gap -> its segment, the number of segments). `segment` must start as zeros, and is filled in place.
     """
+    # Mark the gaps at which a segment begins. The running sum of the marks is then the number of each gap's segment.
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
             segment[inside[row]] = 1
@@ -59,6 +63,8 @@ def peel_values(
     rows = len(called)
     never = len(segment) - 1
     windows = 0
+    # List the windows. The push and the pop lie outside the value's own critical interval, so each needs a segment of
+    # depth 0.
     for row in range(rows):
         begins[windows], ends[windows], owners[windows] = segment[called[row]], segment[inside[row] - 1] + 1, row
         windows, need[row] = windows + 1, 1
@@ -77,6 +83,7 @@ def peel_values(
                 begins[windows], ends[windows], owners[windows] = leave, look_to[look], rows + look
                 windows += 1
             look = after[look]
+    # `size` is the number of leaves of the depth tree: segment s is node size + s.
     size = len(low) // 2
     _build_depth_tree(inside, leaving, segment, count, low, add, size)
     order, until = _sort_windows(begins, windows, count)
@@ -92,6 +99,7 @@ def peel_values(
                 if window < 0:
                     break
                 owner = owners[order[window]]
+                # `_pop_window` returns each window once, so a push or pop is never counted twice.
                 if owner >= rows:
                     met[owner - rows] = True
                 else:
@@ -112,12 +120,14 @@ def peel_values(
                 todo[kept] = row
                 kept += 1
         filled = kept
+        # Nothing was peeled off, so no depth changed, and nothing more can be.
         if left == before:
             return left
 
 
 def _build_depth_tree(inside: Ints, leaving: Ints, segment: Ints, count: int, low: Work, add: Work, size: int) -> None:
     """Build the tree of depths."""
+    # Store the changes of depth in the leaves, sum them from left to right, and then compute the minima bottom-up.
     for row in range(len(inside)):
         if inside[row] < leaving[row]:
             low[size + segment[inside[row]]] += 1
@@ -136,6 +146,8 @@ def _decrement_range(low: Work, add: Work, size: int, begin: int, end: int) -> N
     """Decrease the depth of the segments [begin, end) by one."""
     a, b = begin + size, end + size
     first, last = a, b - 1
+    # Climb from both ends of the range. A right child at the left end, or a left child at the right end, lies wholly
+    # inside the range while its parent does not, so it takes the update.
     while a < b:
         if a & 1:
             low[a] -= 1
@@ -147,6 +159,7 @@ def _decrement_range(low: Work, add: Work, size: int, begin: int, end: int) -> N
             add[b] -= 1
         a >>= 1
         b >>= 1
+    # Every node with a changed child is an ancestor of the first or the last leaf.
     _update_ancestors(low, add, first)
     _update_ancestors(low, add, last)
 
@@ -162,7 +175,7 @@ def _update_ancestors(low: Work, add: Work, node: int) -> None:
 def _pop_uncovered(low: Work, add: Work, size: int) -> int:
     """Return a segment of depth 0, which must exist, and mark it as handled."""
     node, want = 1, 0
-    # Descend to a leaf of depth 0. `want` is the value of `low` that means depth 0, given the `add` of the nodes passed.
+    # Descend to a leaf of depth 0. `want` is the value of `min_depth` that means depth 0, given the `delta` of the nodes passed.
     while node < size:
         want -= add[node]
         node *= 2
@@ -177,6 +190,7 @@ def _find_min_depth(low: Work, add: Work, size: int, begin: int, end: int) -> in
     """Return the minimum depth of the segments [begin, end)."""
     least = FREED
     for leaf in range(begin + size, end + size):
+        # The true depth of a leaf includes the updates stored in its ancestors.
         depth, node = low[leaf], leaf >> 1
         while node > 0:
             depth += add[node]
@@ -211,6 +225,7 @@ def _sort_windows(begins: Ints, windows: int, count: int) -> tuple[list[int], li
         until[begins[window]] += 1
     for at in range(1, count + 1):
         until[at] += until[at - 1]
+    # Placing the windows moves each count back to the start of its bucket. The last loop restores the counts.
     order = [0] * windows
     for window in range(windows - 1, -1, -1):
         begin = begins[window]
@@ -235,9 +250,11 @@ def _build_window_tree(ends: Ints, order: Ints, windows: int) -> list[int]:
 
 
 def _pop_window(latest: Work, before: int, segment: int) -> int:
-    """Remove and return the first window that contains the segment, or -1. Only the first `before` windows start early enough."""
+    """Remove and return the first window that contains the segment, or -1. Only the first `started` windows start early enough."""
     if latest[1] <= segment or before == 0:
         return -1
+    # Descend to the leftmost window that ends after the segment. If that one starts too late, so do all the others that
+    # end after it.
     size, node = len(latest) // 2, 1
     while node < size:
         node *= 2

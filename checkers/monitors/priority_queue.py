@@ -46,6 +46,7 @@ def find_conflict(table: Table, *, smallest: bool = False) -> Conflict | None:
     row, look = find_blocked_op(order, table.inside, table.leaving, table.gone, chains, after, calls, rets, free)
     if row < 0:
         return check_empty_answers(table)
+    # The witness is the blocked op's value, and the fewest values of higher priority that cover its gaps.
     begin, end = (calls[look], rets[look]) if look >= 0 else (table.leaving[row], table.gone[row])
     above = order[: order.index(row)]
     chosen = find_smallest_cover(begin, end, build_cover_index(above, table.inside, table.leaving))
@@ -80,12 +81,14 @@ def find_blocked_op(
     Return (row, peek) for a peek, (row, -1) for a remove, or (-1, -1) if there is none. The cost is nearly linear in gaps + values.
 
     order          the rows, highest priority first
-    chains, after  one linked list of peeks per row: row -> a peek, peek -> the next one; -1 ends a list
+    first_peek     row -> one of its peeks, or -1
+    next_peek      peek -> the next peek of the same row, or -1
     calls, rets    peek -> its range of gaps
     free           a union-find structure that leads from each gap to the next uncovered one; it starts as 0, 1, 2, ..., the number of gaps
     """
     never = len(free) - 1
     for row in order:
+        # Only values of higher priority are marked so far. The remove, and each peek, needs one unmarked gap in its range.
         if leaving[row] < never and find_free_gap(free, leaving[row]) >= gone[row]:
             return row, -1
         look = chains[row]

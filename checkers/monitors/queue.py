@@ -1,5 +1,7 @@
 """The monitor for FIFO queues: decides whether a queue with unique values is linearizable, in O(n) after sorting.
 
+table.py defines rows, ranks, gaps and the bounds `called`, `inside`, `leaving` and `first`.
+
 Instead of searching for an order, it looks for a few patterns. A history has no order exactly if it contains one of them:
 
 - fresh: a value is seen that was never added, or before its add was invoked (found by table.py).
@@ -52,6 +54,7 @@ def check_empty_answers(table: Table) -> Conflict | None:
     free, rows = [0] * (table.end + 1), range(len(table.adds))
     fill_next_free(table.inside, table.leaving, free)
     for hole, (call, ret, _) in enumerate(table.holes):
+        # The first uncovered gap after the call comes only after the return, so some value was inside all the time.
         if free[call] >= ret:
             chosen = find_smallest_cover(call, ret, build_cover_index(rows, table.inside, table.leaving))
             assert chosen is not None
@@ -69,8 +72,8 @@ def find_overtaking(
 ) -> tuple[int, int]:
     """Find the pattern `order`, in O(gaps + values). Return the rows (x, y) of which y overtook x, or (-1, -1).
 
-    `calls` and `entries` are scratch arrays of -1 with one entry more than there are gaps. They map each rank to the row whose add is
-    invoked there, and to the row that is certainly inside from there.
+    `called_at` and `inside_at` are scratch arrays of -1 with one entry more than there are gaps. They map each rank to the row whose add
+    is invoked there, and to the row that is certainly inside from there.
     """
     for row in range(len(called)):
         calls[called[row]] = row
@@ -80,6 +83,7 @@ def find_overtaking(
         row = entries[at]
         if row >= 0 and (latest < 0 or leaving[row] > leaving[latest]):
             latest = row
+        # The add of y is invoked here, so x is ahead of y. Then no remove or peek of y may return before x can have left.
         row = calls[at]
         if row >= 0 and latest >= 0 and first[row] < leaving[latest]:
             return latest, row

@@ -55,13 +55,17 @@ def _check_bounds(acts: Sequence[Act]) -> Conflict | None:
     if not adds:
         return Conflict("fresh", "nobody", [*saw[:1], *removes[:1]][:1]) if saw or removes else None
     add, remove = adds[0], removes[0] if removes else None
+    # The element is certainly present from the return of this op until the call of the last one, or forever if it has no
+    # remove.
     inside = min((act for act in (add, *saw, *removes)), key=lambda act: act.ret)
+    # Nothing may see the element before its add was invoked, or after its remove returned.
     for act in (*saw, *removes):
         if act.ret < add.call:
             return Conflict("fresh", "early", [add, act], until=act.ret)
         if remove is not None and remove.ret < act.call:
             return Conflict("repeat", "after", [add, remove, act], until=act.ret)
     leaving = max((act for act in (add, *saw, *removes)), key=lambda act: act.call) if remove is not None else None
+    # Nothing may miss the element wholly within the time when it was certainly present.
     for act in missed:
         if act.call > inside.ret and (leaving is None or act.ret < leaving.call):
             witness = {one.index: one for one in (add, inside, *removes, *([leaving] if leaving is not None else []), act)}
@@ -75,11 +79,13 @@ def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
     pending: list[int] = []
     frontier: set[tuple[bool, frozenset[int]]] = {(False, frozenset())}
     for at, returns, number in events:
+        # Only the returns of crashed ops are left, and those need not take effect.
         if at == INFINITY:
             break
         if not returns:
             pending.append(number)
             continue
+        # An op returns. Apply pending ops to each configuration until this one has taken effect.
         reached, waiting = set(frontier), sorted(frontier, key=lambda config: (config[0], sorted(config[1])))
         frontier = set()
         while waiting:
@@ -87,6 +93,7 @@ def _search(acts: Sequence[Act], budget: int) -> Conflict | None:
             budget -= 1
             if budget < 0:
                 raise OutOfBudget
+            # Read-only ops whose answer fits take effect at once, which forbids nothing.
             done = done.union(other for other in pending if is_read_only(acts[other]) and _step(present, acts[other]) is present)
             if number in done:
                 frontier.add((present, done - {number}))
@@ -119,6 +126,7 @@ def _step(present: bool, act: Act) -> bool | None:
     """Return whether the element is present after the operation, or None if its answer would be wrong."""
     if act.kind == CONTAINS:
         return present if act.result is present else None
+    # An add answers true exactly if the element was absent, and a remove exactly if it was present.
     if act.result is not None and act.result is not (present is (act.kind == REMOVE)):
         return None
     return act.kind == ADD

@@ -30,6 +30,7 @@ def find_conflict(table: Table) -> Conflict | None:
     """Return a conflict, or None if there is an order."""
     rows = len(table.adds)
     segment, count = number_segments(table.inside, table.leaving, [0] * (table.end + 1))
+    # Allocate the working arrays that peel.py describes. Its depth tree needs a power of two of leaves.
     size = 1
     while size < count:
         size *= 2

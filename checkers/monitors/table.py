@@ -28,10 +28,17 @@ class Conflict(NamedTuple):
     """A conflict: a few operations that have no order.
 
     kind   the kind of anomaly: fresh, repeat, order, empty or lost
-    rule   the rule that found it
+    rule   the rule that found it:
+             nobody, early       a value was seen that was never added, or before its add was invoked
+             twice, after        a value was removed twice, or seen after its remove
+             order, look         values left, or were peeked, in an order that the object forbids
+             front               two values were at the front of a queue at once
+             empty, inside       an answer of "empty", or a set's answer of "absent", while a value was certainly there
+             crowded, choices    there are too few crashed removes, or no assignment of values to them works (crashed.py)
+             search              the search of set_object.py found no order
+    acts   the operations
     names  the values that the message is about
-    due    for the rule `has_too_many_pairs` (too few crashed removes): (a value that must have left, the operations that show it, its
-           deadline)
+    due    for the rule "crowded": (a value that must have left, the operations that show it, its deadline)
     until  the position by which the violation is certain: later calls do not matter, and later returns may be ignored; -1 for all returns
     """
 
@@ -48,6 +55,7 @@ class Table(NamedTuple):
 
     end      the rank after all others, which means "never"
     first    the earliest return of a remove or peek of the value, or `end`
+    adds     the add of each value; `removes` has its remove, or None
     looks    (row, from, to, operation) for each peek
     holes    (from, to, operation) for each "empty" answer
     missing  (call, operation) for each crashed remove
@@ -89,6 +97,7 @@ def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> T
     used = {act.index for act in removes.values()}
     seen = {act.value for act in acts if act.kind in (REMOVE, PEEK)}
     for act in acts:
+        # Match each remove and peek with the add of its value, and check what needs no other value.
         if act.kind not in (REMOVE, PEEK):
             continue
         add = adds.get(act.value)
@@ -111,6 +120,7 @@ def build_table(acts: Sequence[Act], removed: dict[Any, Act] | None = None) -> T
 
 
 def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act], holes: list[Act], missing: list[Act]) -> Table:
+    # Number the calls and returns. A crashed op has no return, so its bound becomes `end`.
     everything = [*rows, *(act for act in removes if act is not None), *looks, *holes, *missing]
     points = sorted({at for act in everything for at in ((act.call,) if act.crashed else (act.call, act.ret))})
     rank = {at: number for number, at in enumerate(points)}
@@ -132,6 +142,7 @@ def _compute_bounds(rows: list[Act], removes: list[Act | None], looks: list[Act]
         first[row] = min(first[row], rank[act.ret])
         if removes[row] is not None:
             leaving[row] = max(leaving[row], call)
+    # A value is certainly inside once any op on it has returned, even if its add has not.
     inside = [min(pair) for pair in zip(inside, first, strict=True)]
     empty = [(rank[act.call], rank[act.ret], act) for act in holes]
     crashed_removes = [(rank[act.call], act) for act in missing]

@@ -45,6 +45,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
     smallest, until = bool(witness.get("smallest")), witness["until"]
     if "due" not in witness:
         return _is_impossible(recorded, by_index, witness["acts"], until, object_, smallest)
+    # Count: more distinct values had to leave than crashed removes had been invoked.
     values = {repr(freeze(due["value"])) for due in witness["due"]}
     removes = sum(act.kind == CRASHED_REMOVE and act.call < until for act in recorded)
     return len(values) > removes and all(
@@ -53,7 +54,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _had_to_leave(recorded: Sequence[Act], by_index: Mapping[int, Act], due: Mapping[str, Any], object_: str, smallest: bool) -> bool:
-    """Return whether the operations quoted for a value have no order unless a crashed remove takes it by its deadline."""
+    """Return whether the operations quoted for a value have no order unless a crashed remove takes it by its deadline.
+
+    `due` has the keys value, until (the deadline) and acts (the indices of the operations that set it).
+    """
     returns = [by_index[index].ret for index in due["acts"] if index in by_index and by_index[index].ret < INFINITY]
     horizon = max([due["until"], *returns])
     return _is_impossible(recorded, by_index, due["acts"], horizon, object_, smallest, freeze(due["value"]), due["until"])
@@ -69,12 +73,17 @@ def _is_impossible(
     kept: Any = None,
     by: int = INFINITY,
 ) -> bool:
-    """Return whether the quoted operations have no order and nothing omitted matters. The value `kept` may not vanish before `by`."""
+    """Return whether the quoted operations have no order and nothing omitted matters.
+
+    `held_value` may not vanish before `held_until`.
+    """
     if not all(index in by_index for index in quoted):
         return False
     acts = [_truncate_op(by_index[index], until) for index in quoted]
     values = {act.value for act in acts if act.kind != EMPTY and act.kind != CRASHED_REMOVE}
     chosen, vanish = set(quoted), INFINITY
+    # An omitted crashed remove lets values vanish from its call on. An omitted add or remove of a quoted value is not
+    # allowed.
     for act in recorded:
         if act.index in chosen or act.call > until:
             continue
@@ -95,8 +104,8 @@ def _truncate_op(act: Act, until: int) -> Act:
 def _has_legal_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: int, kept: Any, by: int) -> bool:
     """Return whether some order of the operations is legal. Pending ones need not take effect.
 
-    From position `vanish` on, any value may disappear at any moment; `kept` only after all operations that returned by `by` have taken
-    effect.
+    From position `vanish_from` on, any value may disappear at any moment. `held_value` may do so only after all operations that returned
+    by `held_until` have taken effect.
     """
     dead_ends: set[tuple[frozenset[int], tuple[Any, ...]]] = set()
 
@@ -111,6 +120,7 @@ def _has_legal_order(acts: Sequence[Act], object_: str, smallest: bool, vanish: 
                 for after in _step(acts[i], state, object_, smallest):
                     if can_complete(left - {i}, after):
                         return True
+        # Instead of applying an op, let a value vanish, if an omitted crashed remove was invoked before the next return.
         may_vanish = [at for at, value in enumerate(state) if value != kept or first_return > by] if vanish < first_return else []
         if any(can_complete(left, state[:at] + state[at + 1 :]) for at in may_vanish):
             return True

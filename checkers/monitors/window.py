@@ -33,6 +33,7 @@ def _add_ops_of_value(found: Conflict, acts: Sequence[Act]) -> list[Act]:
 def _drop_units(acts: Sequence[Act], fails: Callable[[Sequence[Act]], bool]) -> list[Act]:
     """Drop units (a whole value, a peek, an "empty" answer) in chunks of halving size while the conflict remains."""
     acts, tries = list(acts), min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(acts))
+    # A unit is a predicate that selects the ops to drop together.
     units: list[Callable[[Act], bool]] = [_match_value(value) for value in dict.fromkeys(act.value for act in acts if act.kind == ADD)]
     units += [_match_op(act.index) for act in acts if act.kind in (PEEK, EMPTY)]
     chunk = max(1, len(units) // 2)
@@ -67,6 +68,7 @@ def shrink_element_conflict(found: Conflict, acts: Sequence[Act], decide: Decide
     """Return the operations of a conflict on one element of a set, without the read-only ones that are not needed."""
     until = found.until if found.until >= 0 else max(act.ret for act in found.acts if act.ret < INFINITY)
     kept = {act.index for act in found.acts}
+    # Every earlier op that may change the element has to stay. Then try to drop the read-only ops one by one.
     chosen = [act for act in acts if act.index in kept or (not quiet(act) and act.call < until)]
     for act in [act for act in chosen if quiet(act)][: min(MAX_ATTEMPTS, MAX_EXAMINED_OPS // len(chosen))]:
         rest = [other for other in chosen if other is not act]

@@ -19,7 +19,7 @@ from splitbrain.harness.core.protocols.checker_spec import CheckerSpec
 
 
 def _describe_model(model: str, *words: str, own: Iterable[str] = (), reads: Iterable[str] = (), never_guessed: bool = False) -> Model:
-    """Describe a name for `--as` that is checked with one of the built-in object models."""
+    """Describe a name for `--as` that is checked with one of the built-in object models. The other arguments are fields of `Model`."""
     return Model(
         "linearizable",
         [CheckerSpec("linearizable", {"model": model})],

@@ -1,6 +1,7 @@
 """The checker for objects of any model. It runs the complete search (search.py) on each object, and reports violations on small windows.
 
-The verdict is `unknown` if a search exceeds its budget of configurations, or if nothing was observed.
+The verdict is `unknown` if a search exceeds its budget of configurations, or if nothing was observed. search.py defines
+configurations. A *window* is a short stretch of an object's operations that still has no legal order (window.py).
 """
 
 from __future__ import annotations
@@ -104,6 +105,8 @@ class Linearizable:
 
     def _explain_as_lock(self, anomaly: Anomaly, objects: Mapping[tuple[Any, Any], Sequence[Operation]], history: History) -> Anomaly:
         """Return the anomaly with a message in terms of acquires and releases if the object is a lock, else unchanged."""
+        # The search got stuck at the quoted op that returned last. One key may have several objects, so find the one with
+        # that op.
         quoted = [quote for quote in anomaly.witness["operations"] if quote["ret"] is not None]
         last = max(quoted, key=lambda quote: int(quote["ret"]), default={"call": -1})["call"]
         object_ops = next((ops for (key, _), ops in objects.items() if thaw(key) == anomaly.key and any(op.call == last for op in ops)), ())

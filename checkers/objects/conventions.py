@@ -37,7 +37,10 @@ def suggest_model_settings(model: Model, settings: Mapping[str, Any], nil: str, 
 
 
 def suggest_opposite_order(now: bool, smallest: str, largest: str) -> Otherwise:
-    """Return the opposite assumption about which element comes first. `smallest` and `largest` are the options that select each."""
+    """Return the opposite assumption about which element comes first.
+
+    `smallest_first` is the current assumption. `smallest` and `largest` are the options, as name=value, that select each order.
+    """
     sides = ("smallest", "largest", largest) if now else ("largest", "smallest", smallest)
     name, _, value = sides[2].partition("=")
     return Otherwise(

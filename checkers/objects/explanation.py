@@ -1,7 +1,7 @@
 """Explains a violation: the window's operations, the states before them, and why no next operation is legal.
 
-"Not linearizable" explains nothing. The states that each order leaves, and what the next operation would need, do. The wording comes from
-the model's `state_text` and `why_not`.
+"Not linearizable" explains nothing. A useful message names the states that each order leaves, and what the next operation would need. The
+wording comes from the model's `state_text` and `why_not`. window.py defines windows.
 """
 
 from __future__ import annotations

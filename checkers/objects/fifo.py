@@ -1,7 +1,9 @@
 """A complete linearizability search for FIFO queues, in which values may repeat and many enqueues may overlap.
 
-The general search must choose the order of overlapping enqueues long before any dequeue can show it. This one leaves the order open. Its
-configuration holds only which enqueues have been dequeued ("taken"), which of the rest a peek has shown to be at the head, and which
+The general search (search.py, which defines *frontier* and *configuration*) must choose the order of overlapping enqueues long before any
+dequeue can show it. This one leaves the order open.
+
+Its configuration holds only which enqueues have been dequeued ("taken"), which of the rest a peek has shown to be at the head, and which
 pending dequeues and peeks have taken effect.
 
 Invariant: no enqueue is taken while another one that returned before its call remains. Exactly then does real time allow the enqueues to
@@ -56,7 +58,13 @@ def search_queue(operations: Sequence[Operation], effort: Budget) -> Stuck | Non
 
 
 class _QueueSearch:
-    """The search of one queue. `call`, `ret` and `value` are indexed by the number of an enqueue; `pending` maps bits to operations."""
+    """The search of one queue. Enqueues are numbered in order of return.
+
+    call, ret, value  enqueue -> its positions and its value; `ret` ends in a sentinel for "all have been taken"
+    of_value          value -> its enqueues, in ascending order
+    pending           bit -> pending dequeue or peek
+    effort            the remaining budget
+    """
 
     def __init__(self, operations: Sequence[Operation], effort: Budget) -> None:
         self.effort = effort
@@ -80,6 +88,8 @@ class _QueueSearch:
 
     def run(self) -> Stuck | None:
         """Process all events. The frontier maps each configuration to the fewest crashed dequeues that reach it."""
+        # The call of an enqueue needs no event, because `find_enqueue` compares its position with `now`. Crashed ops have
+        # no return.
         events: list[tuple[int, bool, Operation]] = []
         for op in self.operations:
             if op.crashed:
@@ -123,6 +133,7 @@ class _QueueSearch:
         where = self.of_value.get(value, [])
         for at in range(bisect_left(where, low), len(where)):
             enqueue = where[at]
+            # Neither this enqueue nor any later one was invoked early enough.
             if self.earliest[enqueue] > limit:
                 break
             if not taken >> enqueue - low & 1 and self.call[enqueue] < limit:
@@ -131,6 +142,7 @@ class _QueueSearch:
 
     def take(self, config: Config, put: int) -> tuple[int, int]:
         """Return (low, taken) after taking an enqueue."""
+        # Set the enqueue's bit, then move `low` past all leading enqueues that are taken, so that equal sets look the same.
         low, taken = config.low, config.taken | 1 << put - config.low
         gone = (~taken & taken + 1).bit_length() - 1  # how many of the lowest bits are set
         return low + gone, taken >> gone
@@ -148,7 +160,11 @@ class _QueueSearch:
 
 
 class _Round:
-    """Handles one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue."""
+    """Handles one return: expands configurations until the returning dequeue or peek has taken effect. `bit` is 0 for an enqueue.
+
+    `nulls` is the mask of the pending ops that found the queue empty. `reached` has the configurations to expand, and `arrived` those of
+    the new frontier. Both map a configuration to the fewest crashed dequeues that reach it.
+    """
 
     def __init__(self, queue: _QueueSearch, now: int, bit: int) -> None:
         self.queue, self.now, self.bit = queue, now, bit
@@ -175,14 +191,18 @@ class _Round:
             used = self.reached[config]
             queue.effort.spend()
             for other, before, takes, value in self.changing:
+                # Skip an op that has taken effect, or that must wait for an equal one that returns earlier.
                 if config.mask & other or before & ~config.mask:
                     continue
+                # A peek has fixed the head, so only an op with that value is legal. A dequeue removes the head, and a peek
+                # leaves it.
                 if config.first != NONE:
                     if queue.value[config.first] != value:
                         continue
                     first = NONE if takes else config.first
                     self.enter(config._replace(first=first, mask=config.mask | other), used)
                     continue
+                # Otherwise choose the enqueue that is at the head. A peek takes it too, but records that it is still there.
                 enqueue = queue.find_enqueue(config, value, self.now)
                 if enqueue != NONE:
                     low, taken = queue.take(config, enqueue)
@@ -198,6 +218,7 @@ class _Round:
 
     def enter(self, config: Config, used: int, *, begin: bool = False) -> None:
         """Add a configuration, unless it was reached with no more crashed dequeues. Legal results of null take effect at once."""
+        # The queue can be empty if no peeked head remains, and the first remaining enqueue had not returned before now.
         found = config.first == NONE and self.queue.ret[config.low] >= self.now and self.nulls & ~config.mask
         if found:
             config = config._replace(mask=config.mask | self.nulls)

@@ -59,7 +59,7 @@ class Lock(NamedTuple):
 
 
 def explain_lock(operations: Sequence[Operation], last: int, model: Model, key: Any, history: History) -> Explanation | None:
-    """Explain a violation in terms of the lock, or return None. `last` is the call of the operation that no order explains."""
+    """Explain a violation in terms of the lock, or return None. `stuck_call` is the call of the operation that no order explains."""
     explain = next((explain for kind, explain in EXPLAINERS.items() if isinstance(model, kind)), None)
     op = next((op for op in operations if op.call == last), None)
     if explain is None or op is None:
@@ -86,6 +86,7 @@ def _explain_mutex(lock: Lock, op: Operation) -> Explanation | None:
         return Explanation(message if lock.model.by_process else message.replace("and did not hold it", "which was not held"), [op])
     if not lock.may_acquire(op):
         return _explain_refusal(lock, op, "somebody held it, and nobody did")
+    # Look for an earlier acquire that no release could have ended before `op` returned.
     own_end = lock.find_release(op)
     for first in lock.list_granted(op.ret)[:MAX_ACQUIRES_EXAMINED]:
         end = lock.find_release(first)
@@ -156,6 +157,7 @@ def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
         return Explanation(
             f"{acquired}, released it at {lock.at(released)}, and {action} at {lock.at(op)} all the same", [first, released, op]
         )
+    # Look for another process that acquired the lease after `first` and before `op`.
     for second in lock.list_granted(op.call)[:MAX_ACQUIRES_EXAMINED]:
         if second.process == op.process or second.ret < first.call:
             continue
@@ -163,6 +165,8 @@ def _explain_two_holders(lock: Lock, op: Operation) -> Explanation | None:
             text = f"{acquired} and still held it when {_describe_process(second)} acquired it at {lock.at(second)}"
             ends = [end for end in (lock.find_release(first), lock.find_release(second)) if end is not None]
             return Explanation(f"{text}: it {action} at {lock.at(op)}", [first, second, op, *ends], HELD_TWICE)
+        # The two acquires overlap, so either may be the later one. It is a contradiction only if the other process also
+        # confirmed its lease after both had returned, without acquiring it again.
         confirmations = (
             other for other in lock.operations if _confirms_lease(other) and other.process == second.process and other.ret < op.ret
         )
@@ -221,6 +225,8 @@ def _explain_semaphore(lock: Lock, op: Operation) -> Explanation | None:
     if not lock.may_acquire(op):
         return None
     outstanding = sorted(lock.list_granted(op.ret + 1), key=lambda other: other.call)  # acquires whose permits were not released
+    # Let each release that may have taken effect cancel one acquire of equally many permits, preferably of the same
+    # process.
     for release in (other for other in lock.operations if other.f in ("release", "incr") and other.call < op.ret):
         alike = [other for other in outstanding if _count_permits(other) == _count_permits(release) and other.call < release.ret]
         if not alike:

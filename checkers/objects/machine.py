@@ -1,5 +1,7 @@
 """A memoised model: states and acts are numbered, and each step is computed once.
 
+An *act* is an operation as the model sees it: function, argument and result, without positions (`Act` in model.py).
+
 The search takes the same steps over and over, so a repeated step should be a table lookup. This requires that a model's `step` depends only
 on its two arguments.
 """
@@ -24,6 +26,7 @@ class MemoizedModel:
     acts      number -> act, with frozen values
     views     number -> act as the model sees it
     examples  number -> an operation with that act, for error messages
+    is_read   number -> whether the act is read-only
     steps     number of a state -> number of an act -> numbers of the states after it
     """
 
@@ -59,7 +62,7 @@ class MemoizedModel:
         return self.views[self.intern_act(op)]
 
     def intern_state(self, value: Any, number: int = -1) -> int:
-        """Return the number of a state. `number` is the act that produced it, for an error message."""
+        """Return the number of a state. `act_id` is the act that produced it, for an error message."""
         try:
             state_key = self._state_key(value)
             found = self._state_ids.get(state_key)

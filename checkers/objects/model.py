@@ -3,6 +3,8 @@
 The search knows nothing about queues or locks. A model says what they do, and is short enough to be checked by reading. Users can write
 their own (examples/tickets.py).
 
+An *act* is an operation as a model sees it (`Act`). A *crashed* act has an unknown outcome: it may take effect later, or never.
+
 A model has an `initial` state and `step(state, act)`, which returns the states that an operation may lead to: one, several
 (nondeterminism), or none if it is illegal there. `step` alone is the definition. The other methods only save the search work, and their
 defaults are always correct.

@@ -28,15 +28,19 @@ UNKNOWN = Unknown()
 
 
 class Operation(NamedTuple):
-    """One operation on one object. Argument and result are frozen; the result is UNKNOWN unless the op completed ok."""
+    """One operation on one object. Argument and result are frozen (`freeze`); the result is UNKNOWN unless the op completed ok.
+
+    It took effect between the positions `call` and `ret`. `failed` marks a failure that counts as an observation, such as a refused cas.
+    `ext` has the extra data of the completion, or else of the invocation.
+    """
 
     f: str
     argument: Any
     result: Any
     call: int
     ret: int
-    index: int  # type: ignore[assignment]  # of the invocation
-    done: int  # of the completion, -1 if there is none
+    index: int  # type: ignore[assignment]  # index of the invocation in the history
+    done: int  # index of the completion, -1 if there is none
     process: Any
     failed: bool = False
     ext: Any = None

@@ -21,8 +21,9 @@ These reductions lose no solution:
   pending and can follow it.
 - A crashed operation is skipped if it does not change the state, or if the model says that it is needless or does not help.
 
-If crashed operations lead to many configurations, cheaper passes are tried. If a beam search reaches the end, there is an order. If even an
-unlimited supply of every crashed operation does not help, there is none. The search gives up when it exceeds its budget of configurations.
+If crashed operations lead to many configurations, cheaper passes are tried. If a beam search, which keeps only a few configurations per
+state, reaches the end, there is an order. If even an unlimited supply of every crashed operation does not help, there is none.
+The search gives up when it exceeds its budget of configurations.
 
 Source: Lowe, Testing for linearizability, CCPE 2017. The reductions are our own, and are checked against brute force.
 """
@@ -125,6 +126,8 @@ def search_model(
         finally:
             effort.left += max(pass_budget.left, 0)
 
+    # Try passes with small budgets first: the complete search, a narrow beam, an unlimited supply, a wider beam. The
+    # complete search then gets whatever is left.
     if crashed and not exact:
         with suppress(OutOfBudget):
             return run_pass(CrashedSupply(len(task.kinds), crashed), FIRST_PASS_BUDGET)
@@ -135,6 +138,7 @@ def search_model(
                 # A beam search is conclusive if it reaches the end, or if it never had to drop a configuration.
                 if stuck is None or not narrow.truncated:
                     return stuck
+            # An unlimited supply only adds orders, so a failure of that pass is final. A success proves nothing.
             if beam == BEAM_WIDTHS[0]:
                 with suppress(OutOfBudget):
                     stuck = run_pass(CrashedSupply(len(task.kinds), crashed, boundless=True), UNLIMITED_PASS_BUDGET)
@@ -144,7 +148,7 @@ def search_model(
 
 
 def find_starts(operations: Sequence[Operation], model: Model, effort: Budget, until: int, most: int) -> list[tuple[int, list[Start]]]:
-    """Return (position, configurations right after it) for each of the last `most` returns up to position `until`.
+    """Return (position, configurations right after it) for each of the last `limit` returns up to position `until`.
 
     If the operations have no order, the list ends where the search gets stuck. Raises OutOfBudget.
     """
@@ -157,7 +161,12 @@ def find_starts(operations: Sequence[Operation], model: Model, effort: Budget, u
 
 
 class _Task:
-    """The input of a search: the completed operations with their acts, the kinds of crashed operations, and the events in order."""
+    """The input of a search. An *act* is an operation without its positions, numbered by `machine`; crashed ops of one act are a *kind*.
+
+    completed, act   the completed operations, and the act of each
+    kinds, examples  kind -> its act, and one of its operations
+    events           the calls and returns in order
+    """
 
     def __init__(self, operations: Sequence[Operation], machine: MemoizedModel) -> None:
         self.machine = machine
@@ -231,6 +240,7 @@ class _Search:
     def run(self, starts: Sequence[Start], begin: int) -> Stuck | None:
         """Process all events, starting from `starts` at position `begin`. Return where the search gets stuck, or None."""
         events, first = self.task.events, 0
+        # Up to `begin` there are only calls. Register them first, because the starts refer to the ops pending then.
         while first < len(events) and events[first][0] <= begin:
             self._call(events[first][2])
             first += 1
@@ -254,6 +264,7 @@ class _Search:
         return None
 
     def _call(self, at: int) -> None:
+        """Handle a call: make a completed operation pending or, for a negative number, make one more crashed operation available."""
         if at < 0:
             self.supply.available[-at - 1] += 1
             return
@@ -262,10 +273,12 @@ class _Search:
         self._sort_pending()
 
     def _config(self, start: Start) -> Config:
+        """Convert a start to a configuration."""
         mask = sum(bit for bit, at in self.open.items() if self.task.completed[at].call in start.acted)
         return self.machine.intern_state(start.state), mask, 0
 
     def _start(self, state: int, mask: int) -> Start:
+        """Convert a configuration to a start, which does not depend on this pass's numbering of states and bits."""
         return Start(self.machine.states[state], frozenset(self.task.completed[at].call for bit, at in self.open.items() if mask & bit))
 
     def _sort_pending(self) -> None:
@@ -280,6 +293,7 @@ class _Search:
 
     def _advance(self, frontier: list[Config], bit: int) -> list[Config]:
         """Return the frontier after the operation with this bit returns. The bit is cleared in all its configurations."""
+        # The op has already taken effect in every configuration, so there is nothing to search.
         if all(mask & bit for _, mask, _ in frontier):
             return [(state, mask ^ bit, used) for state, mask, used in frontier]
         self.round = _Round(self, bit)
@@ -296,10 +310,15 @@ class _Search:
 
 
 class _Round:
-    """The handling of one return: expands configurations until the returning operation has taken effect.
+    """The handling of one return: expands configurations until the returning operation (`bit`) has taken effect.
 
     `reached` has the configurations to expand, and `finished` those of the new frontier. Both map (state, mask) to counts of crashed ops
     used.
+
+        changing  the pending ops to try, without the read-only ones
+        wanted    (bit, act) of the pending ops that a crashed op may have to make legal
+        reads     (bit, act) of all pending read-only ops
+        kinds     the kinds of crashed ops to try; `crashed` has the act of every kind
     """
 
     def __init__(self, search: _Search, bit: int) -> None:
@@ -326,6 +345,8 @@ class _Round:
         dependent = [op for op in search.pending if op.bit == self.bit]
         others = [op for op in search.pending if op.bit != self.bit]
         kinds, waiting, chosen = self.kinds, [op.act for op in dependent], []
+        # Compute a transitive closure: each act that joins pulls in the pending ops and crashed kinds that do not commute
+        # with it.
         while waiting:
             act = waiting.pop()
             conflicting = [op for op in others if not commute(act, op.act)]
@@ -357,6 +378,7 @@ class _Round:
                 raise OutOfBudget
             row = steps[state]
             for other, act, first in self.changing:
+                # Skip an op that has taken effect, or that must wait for an equal one that returns earlier.
                 if mask & other or first & ~mask:
                     continue
                 after = row.get(act)
@@ -381,6 +403,8 @@ class _Round:
                     fitting |= other
             self.legal_reads[state] = fitting
         mask |= fitting
+        # Once the returning op has taken effect, the configuration is finished. The other pending ops can wait for later
+        # returns.
         if mask & self.bit:
             self.supply.keep(self.finished, (state, mask ^ self.bit), used)
         elif self.supply.keep(self.reached, (state, mask), used):
@@ -391,6 +415,8 @@ class _Round:
         left, helps = self.supply.find_remaining(used), self.machine.helps
         wanted = [act for other, act in self.wanted if not mask & other]
         for kind in self.kinds:
+            # Skip a kind that is used up, or that has an equal pending op left: that one must take effect anyway, so it goes
+            # first.
             if not left[kind] or self.equal[kind] & ~mask:
                 continue
             act = self.crashed[kind]

@@ -6,18 +6,19 @@ used no more of any kind can do everything that another can.
 
 from __future__ import annotations
 
-Table = dict[tuple[int, int], list[int]]
+Table = dict[tuple[int, int], list[int]]  # (state, mask of applied ops) -> counts of used crashed ops, none subsuming another
 
 
 class CrashedSupply:
     """The crashed operations available to a search, and the layout of the integer that counts their use.
 
     That integer has a field of `width` bits per kind. The top bit of each field is a guard, so that one subtraction compares all fields.
+    `available` counts the operations of each kind that have been invoked so far.
     `increment` is what using one of each kind adds to it, and `truncated` tells whether the beam limit dropped a configuration.
     """
 
     def __init__(self, kinds: int, most: int, *, boundless: bool = False, beam: int = 0) -> None:
-        """Lay out the counters for `most` crashed operations in all.
+        """Lay out the counters for `crashed_count` crashed operations in all.
 
         If `boundless`, operations are never used up. `beam`, unless 0, limits the number of counts kept per table entry.
         """
@@ -40,6 +41,7 @@ class CrashedSupply:
             return True
         guard = self.guard
         guarded = used | guard  # a field's guard bit survives a subtraction exactly if that field is at least the subtracted one
+        # The new count is subsumed if an existing one used no more of any kind.
         for other in chain:
             if (guarded - other) & guard == guard:
                 return False

@@ -49,11 +49,13 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         views = {call: thaw_act(act) for call, act in views.items()}
     for op in object_ops:
         model.admit(views[op.call], f"op {op.index}")
+    # Parts may be omitted only if nothing concerns the whole object, apart from reads that are not quoted.
     if parts is not None and any(
         model.part(views[op.call]) is None and (op.call in calls or not model.reads(views[op.call])) for op in object_ops
     ):
         return False
     kept = [op for op in object_ops if parts is None or _is_in_parts(model.part(views[op.call]), parts)]
+    # Within those parts, every op that overlaps the window and may change the state must be quoted.
     if any(op.ret > begin and op.call < end and op.call not in calls and not model.reads(views[op.call]) for op in kept):
         return False
     earlier = [op for op in kept if op.ret <= begin]
@@ -83,8 +85,9 @@ def _match_quote(recorded: Mapping[int, Operation], quote: Mapping[str, Any]) ->
 def _find_reachable(
     ops: Sequence[Operation], must: int, start: Any, views: Mapping[int, Act], model: Model, until: int = 0
 ) -> list[tuple[Any, frozenset[int]]]:
-    """Try all orders, and return each (state, calls of the other applied ops) reached once the first `must` operations have taken effect.
+    """Try all orders, and return each (state, calls of the other applied ops) reached once the required operations have taken effect.
 
+    The first `required_count` operations are required. `views` maps calls to acts.
     If `until` is given, operations that return at or after it need not take effect. Raises TooManyOrders.
     """
     state_key = (lambda state: state) if model.typed else make_state_key

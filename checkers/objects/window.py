@@ -49,6 +49,7 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model) -
     The cost is bounded by MAX_CONFIGS.
     """
     end = stuck.op.ret
+    # Cut the history at the failing return. Ops that are pending then count as crashed.
     part = [op if op.ret <= end else op._replace(ret=AFTER_WINDOW) for op in operations if op.call < end]
     shrinker = _Shrinker(part, stuck, model)
     if len(shrinker.kept) > SMALL_WINDOW_OPS:
@@ -61,7 +62,10 @@ def shrink_window(operations: Sequence[Operation], stuck: Stuck, model: Model) -
 
 
 class _Shrinker:
-    """Shrinks a window step by step. Invariant: the operations in `kept` have no order from any of the `starts`."""
+    """Shrinks a window step by step. Invariant: the operations in `kept` have no order from any of the `starts`.
+
+    `is_read` and `part` are indexed by an operation's call. `effort` and `tries` are the configurations and searches that are left.
+    """
 
     def __init__(self, operations: list[Operation], stuck: Stuck, model: Model) -> None:
         self.kept, self.stuck, self.model = operations, stuck, model
@@ -93,6 +97,7 @@ class _Shrinker:
         if any(self.part[op.call] is None and not self.is_read[op.call] for op in self.kept):
             return
         before = len(self.kept)
+        # Only reads concern the whole object here. They must all go first, because they could miss a dropped part.
         if any(self.part[op.call] is None for op in self.kept):
             without = [op for op in self.kept if self.part[op.call] is not None]
             if self.part[self.stuck.op.call] is None or not self.fails(without, self.starts, self.begin):
@@ -144,6 +149,7 @@ class _Shrinker:
             moments = find_starts(self.kept, self.model, budget, self.stuck.op.call, MAX_START_CANDIDATES)
         except OutOfBudget:
             return
+        # Try the latest returns one by one, then go back in growing steps.
         back = 1
         while back <= len(moments):
             now, starts = moments[-back]

@@ -4,6 +4,8 @@ Sequential consistency needs one order of all operations, over all keys together
 (graph.py) has a cycle, or the search (search.py) tries all remaining orders. Causal and PRAM consistency need a view for each process
 (views.py). Histories may have crashed and failed operations, and values that are written twice.
 
+The *forced order* is the part of the order that every solution shares. A process's *view* is an order of all writes and its own reads.
+
 The verdict is `unknown` if the search exceeds its budget, if no operation observed anything, or if the vector clocks would not fit in
 memory. For causal and PRAM it is also `unknown` if a read's value has several writers, unless the other operations already violate the
 model.
@@ -87,6 +89,7 @@ class _MemoryModelChecker:
     def _check_sequential(self, program: Program, sources: Sources) -> Verdict:
         if sources.unwritten:
             return self._build_invalid_verdict(program, {sources.unwritten[0]})
+        # A cycle in the forced order is a cheap and small witness. Without one, only the search can decide.
         graph, cycle = build_forced_order(program, sources)
         if cycle is not None:
             return self._build_invalid_verdict(program, graph.find_support(cycle))

@@ -1,7 +1,8 @@
 """Explains a violation: each edge of the forced order with its reason, until they form a cycle.
 
 "Not sequentially consistent" explains nothing. The reader needs to see why this read had to come before that write. The reasons come from
-graph.py, recomputed for the shrunk program.
+graph.py, recomputed for the shrunk program. programs.py defines programs, and the *place* of an operation. The *premise* of an edge is the
+path from which it was derived.
 """
 
 from __future__ import annotations

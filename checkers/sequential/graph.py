@@ -1,5 +1,7 @@
 """The forced order of operations: program order, reads after their writes, and all that follows from these.
 
+A node is an operation, and its *place* is its index in `Program.nodes` (programs.py).
+
 Suppose that read r saw write w, and that w2 is another write of the same key. w2 cannot lie between them, which gives two rules:
 
 - BEFORE: if w2 precedes r, then w2 precedes w.
@@ -44,6 +46,8 @@ class Graph:
     """The forced order on a program's nodes, which are identified by their index in `program.nodes`.
 
     chain, position  node -> its chain, and its position in that chain
+    chains           chain -> its nodes, in order
+    round            the number of rounds so far; each derived edge records the round that found it
     into             node -> {direct predecessor: the reason for that edge}
     clock            node -> its vector clock; valid after `compute_clocks`
     on_key           (key, chain) -> (the positions of the chain's writes of that key, those writes)
@@ -64,6 +68,7 @@ class Graph:
             node = program.nodes[place]
             chain = of_process.get(node.process)
             before = self._find_predecessor(place)
+            # A crashed op precedes nothing in its process, so it cannot be part of that process's chain.
             if node.op.crashed or chain is None:
                 chain = len(self.chains)
                 self.chains.append([])
@@ -123,6 +128,8 @@ class Graph:
         self.clock = {}
         self.sorted: list[int] = []
         width = len(self.chains)
+        # Kahn's topological sort, lowest place first. A node's clock is the maximum of its predecessors' clocks and their
+        # own positions.
         while ready:
             place = heappop(ready)
             clock = [-1] * width
@@ -137,6 +144,7 @@ class Graph:
                 in_degree[after] -= 1
                 if not in_degree[after]:
                     heappush(ready, after)
+        # Nodes that the sort never reached are on a cycle, or come after one.
         if len(self.sorted) == len(self.nodes):
             return None
         return self._find_short_cycle({place for place in self.nodes if in_degree[place]}, out)
@@ -145,6 +153,7 @@ class Graph:
         """Return a shortest cycle through one of the first 200 unsorted nodes, preferring the earliest; failing that, any cycle."""
         best: list[int] = []
         for start in sorted(left)[:200]:
+            # Search breadth first until an edge leads back to `start`, then follow the parents to recover the cycle.
             parent = {start: -1}
             waiting = [start]
             found = -1
@@ -167,6 +176,7 @@ class Graph:
                 found = parent[found]
             if path and (not best or len(path) < len(best)):
                 best = path[::-1]
+            # No cycle is shorter.
             if len(best) == 2:
                 break
         return best if best else self._find_any_cycle(left)
@@ -201,6 +211,7 @@ class Graph:
                 positions, places = writes
                 # Only the chain's last write before the read needs an edge; its earlier ones follow by program order.
                 at = bisect_right(positions, clock[chain]) - 1
+                # A cas is both a read and a write. It is not "another write" for its own read.
                 while at >= 0 and places[at] == read:
                     at -= 1
                 if at >= 0 and places[at] != write and not self.precedes(places[at], write):
@@ -210,18 +221,21 @@ class Graph:
         return new
 
     def _derive_after(self, read: int, write: int, places: list[int]) -> bool:
-        """Apply the rule AFTER to one chain's writes, `places`. Return whether an edge was added."""
+        """Apply the rule AFTER to one chain's writes of the key. Return whether an edge was added."""
         write_chain, position = self.chain[write], self.position[write]
         # Clocks grow along a chain, so a binary search finds its first write that follows `write`.
         at = bisect_left(places, position, key=lambda place: self.clock[place][write_chain])
         while at < len(places) and places[at] in (read, write):
             at += 1
+        # One edge to that write is enough: the chain's later writes follow it by program order.
         if at < len(places) and not self.precedes(read, places[at]):
             return self.add(read, places[at], EdgeReason(AFTER, write, read, self.round))
         return False
 
     def saturate(self, reads: Collection[int], *, later: bool, rounds: int = 1 << 30) -> list[int] | None:
-        """Apply the rules until nothing is new. Return the cycle that arose, or None."""
+        """Apply the rules, AFTER only if `later`, until nothing is new or for at most `rounds` rounds. Return the cycle that arose, or
+        None.
+        """
         while True:
             cycle = self.compute_clocks()
             if cycle is not None or not rounds or not self.derive(reads, later=later):
@@ -229,7 +243,8 @@ class Graph:
             rounds -= 1
 
     def find_path(self, before: int, after: int, rounds: int) -> list[int]:
-        """Return a shortest path between two nodes over edges found before round `rounds`, or [] if there is none."""
+        """Return a shortest path between two nodes over edges found before round `round_limit`, or [] if there is none."""
+        # Search backwards from `after`, so that following `parent` from `before` gives the path in forward order.
         parent = {after: after}
         waiting = [after]
         while waiting and before not in parent:
@@ -266,6 +281,7 @@ class Graph:
             before, after = waiting.pop()
             reason = self.into[after][before]
             nodes.update(place for place in (before, after, reason.write, reason.read) if place >= 0)
+            # A derived edge rests on its premise and on the reads-from edge of its read. Those may be derived in turn.
             route = self.find_premise(before, after)
             more = list(itertools.pairwise(route))
             if reason.rule == BEFORE:

@@ -55,6 +55,7 @@ class Program(NamedTuple):
         for old in places:
             node = self.nodes[old]
             after = node.after
+            # If the predecessor was dropped, link to the nearest earlier node of the process that was kept.
             while after >= 0 and after not in new:
                 after = self.nodes[after].after
             op = node.op._replace(f=WRITE, a=node.op.b, b=None) if old in as_writes else node.op
@@ -80,6 +81,7 @@ def read_program(history: History, keyed: str, failed_cas: str, model: str, init
 def _drop_needless(operations: Sequence[Operation]) -> list[Operation]:
     """Return the operations on a key without the crashed ones that cannot matter."""
     operations = [op for op in operations if not (op.crashed and op.f in (READ, FAILED_CAS))]
+    # Dropping a crashed cas can leave the value that it expected unobserved, so repeat until nothing changes.
     while not any(op.f in (FAILED_CAS, APPEND) for op in operations):
         needed = {op.a for op in operations if op.f in (READ, CAS)}
         useful = [op for op in operations if not op.crashed or op.written in needed]
@@ -117,6 +119,8 @@ class Sources:
         """Find the source of a node's value, and record it in `source`, `unwritten` or `ambiguous`."""
         writers = self.writers.get((node.key, node.op.a), [])
         others = [writer for writer in writers if writer != place]
+        # The source is certain only if there is exactly one candidate. The initial value counts as one, and a cas cannot
+        # read from itself.
         if node.op.a == initial and not writers:
             self.source[place] = -1
         elif len(writers) == 1 and others and node.op.a != initial:

@@ -5,6 +5,8 @@ over all keys together. A *line* is the completed operations of one process. A s
 that have taken effect, and the value of each key. Invariant: what can follow a state depends on nothing else, so no state is expanded
 twice.
 
+A *place* identifies an operation: it is its index in `Program.nodes`. In the code, `progress` is the position in each line.
+
 Example: process A writes x = 1, B writes x = 2, and C reads 2 and then 1. Writing 1 first leads nowhere: it must be overwritten for the
 read of 2, although a later read needs it. The search writes 2, lets C read it, writes 1, and lets C read that.
 
@@ -65,6 +67,9 @@ def has_order(program: Program, graph: Graph | None, budget: int) -> bool:
 class _Search:
     """The transitions of the search, with indexes of the operations that remain in a state.
 
+    lines             line -> its nodes, in order; `place` maps each of them back to (line, position)
+    keys              key -> its index among the values of a state
+    crashed, bit      the crashed nodes, and the bit of each in a state's mask
     readers, writers  (key, value) -> line -> the positions at which an operation observes, or writes, that value
     crashed_writers   (key, value) -> the mask of the crashed operations that write it
     changes           key -> line -> the positions at which an operation changes the key
@@ -116,6 +121,8 @@ class _Search:
     def _list_preconditions(self, place: int, graph: Graph) -> list[tuple[int, int]]:
         """Return the node's preconditions outside its own line: each is (line, minimum position), or (-1, bit of a crashed op)."""
         needs = []
+        # Program order needs no precondition, because a line is applied in order. A crashed op is in no line, so it needs
+        # one.
         for before, why in graph.into[place].items():
             if before in self.bit:
                 needs.append((-1, self.bit[before]))
@@ -131,6 +138,7 @@ class _Search:
         """Return the state after applying all operations that can take effect without a choice."""
         lines, used, values = list(state[0]), state[1], list(state[2])
         moved = True
+        # A step in one line can enable a step in another, so repeat until no line moves.
         while moved:
             moved = False
             for line, ops in enumerate(self.lines):
@@ -161,10 +169,13 @@ class _Search:
             return False
         if self._has_remaining(self.readers, (key, values[self.keys[key]]), lines, place):
             return False
+        # In each other line, the first remaining change of the key must be forced to come later. Its further changes then
+        # are too.
         for other, positions in self.changes[key].items():
             at = bisect_left(positions, lines[other])
             if at < len(positions) and other != line and not graph.precedes(place, self.lines[other][positions[at]]):
                 return False
+        # The same must hold for every unused crashed op on the key.
         return all(
             used & bit or other == place or self.nodes[other].key != key or graph.precedes(place, other) for other, bit in self.bit.items()
         )
@@ -172,7 +183,7 @@ class _Search:
     def _has_remaining(
         self, table: dict[tuple[Any, Any], dict[int, list[int]]], value: tuple[Any, Any], lines: list[int], but: int = -1
     ) -> bool:
-        """Return whether a remaining operation other than `but` is listed for the (key, value) in an index, `readers` or `writers`."""
+        """Return whether a remaining operation other than `excluded` is listed for the (key, value) in an index, `readers` or `writers`."""
         for line, positions in table.get(value, {}).items():
             at = bisect_left(positions, lines[line])
             while at < len(positions) and self.lines[line][positions[at]] == but:
@@ -186,6 +197,7 @@ class _Search:
         lines, used, values = list(state[0]), state[1], state[2]
         fronts = [ops[at] for at, ops in zip(lines, self.lines, strict=True) if at < len(ops)]
         found: list[tuple[int, State]] = []
+        # The (key, value) pairs that some line is waiting to observe. Writes of these are tried first.
         wanted = {(self.nodes[place].key, self.nodes[place].op.a) for place in fronts if self.nodes[place].op.f in (READ, CAS)}
         for place in fronts:
             node = self.nodes[place]
@@ -193,6 +205,7 @@ class _Search:
             legal, after = step(values[key], node.op)
             if not legal or node.op.f in (READ, FAILED_CAS) or not self._meets_preconditions(place, lines, used):
                 continue
+            # Advance the line for the moment, so that this op no longer counts as remaining.
             line = self.place[place][0]
             lines[line] += 1
             if not self._loses_needed_value(node.key, values[key], after, lines, used):
@@ -203,11 +216,12 @@ class _Search:
         return [state for _, state in sorted(found, key=lambda pair: pair[0])]
 
     def _list_crashed_successors(self, lines: list[int], used: int, values: tuple[Any, ...], fronts: list[int]) -> list[tuple[int, State]]:
-        """Return (rank, state) for each crashed operation that can usefully take effect now. `fronts` has the next op of each line."""
+        """Return (rank, state) for each crashed operation that can usefully take effect now. `next_ops` has the next op of each line."""
         found: list[tuple[int, State]] = []
         tried: set[tuple[Any, ...]] = set()
         for place in self.crashed:
             node = self.nodes[place]
+            # Equal crashed ops that may take effect now are interchangeable, so only one of them is tried.
             kind = (node.key, node.op.f, node.op.a, node.op.b)
             if (
                 used & self.bit[place]
@@ -218,6 +232,7 @@ class _Search:
                 continue
             key = self.keys[node.key]
             legal, after = step(values[key], node.op)
+            # A crashed op can always wait, so use it only if it changes the value to one that a next op observes.
             if not legal or after == values[key] or not self._is_observed_next(node.key, after, fronts, used):
                 continue
             tried.add(kind)
@@ -227,7 +242,7 @@ class _Search:
         return found
 
     def _has_passed(self, after: int, lines: list[int]) -> bool:
-        """Return whether the node `after`, a crashed operation's predecessor in its process, has taken effect."""
+        """Return whether a crashed operation's predecessor in its process (-1 for none) has taken effect."""
         if after < 0:
             return True
         line, position = self.place[after]

@@ -2,7 +2,7 @@
 
 Nobody can check a cycle through forty operations by hand, but four are easy. Only operations whose absence cannot cause a violation are
 dropped: reads, failed cas, and writes and cas whose value no remaining operation observes. A cas may also be relaxed to a write.
-verifier.py verifies every result by these rules.
+verifier.py verifies every result by these rules. programs.py defines programs, nodes and their places.
 """
 
 from __future__ import annotations
@@ -46,10 +46,12 @@ def violates_model(program: Program, model: str, budget: int) -> bool:
 
 
 def shrink_violation(program: Program, model: str, start: set[int]) -> Program:
-    """Return a small part of the program, starting from the nodes in `start`, that still violates the model.
+    """Return a small part of the program, starting from the nodes in `suspects`, that still violates the model.
 
     The cost is bounded by MAX_ATTEMPTS and MAX_STATES.
     """
+    # A read without its writers would look like a violation of its own. If the suspects do not show the violation, start
+    # from everything.
     kept = _add_writers(program, start)
     if not violates_model(program.restrict(kept), model, MAX_STATES):
         kept = set(range(len(program.nodes)))
@@ -92,7 +94,7 @@ def shrink_violation(program: Program, model: str, start: set[int]) -> Program:
 def _add_writers(program: Program, start: set[int]) -> set[int]:
     """Return the nodes with all writers of the values that they observe.
 
-    A failed cas depends on every writer of its key, so it is kept only if `start` is the whole program.
+    A failed cas depends on every writer of its key, so it is kept only if `suspects` is the whole program.
     """
     writers: dict[object, list[int]] = {}
     appended = {node.key for node in program.nodes if node.op.f == APPEND}
@@ -102,6 +104,8 @@ def _add_writers(program: Program, start: set[int]) -> set[int]:
     everything = len(start) == len(program.nodes)
     kept = {place for place in start if everything or program.nodes[place].op.f != FAILED_CAS}
     waiting = sorted(kept)
+    # An added cas observes a value too, so follow writers transitively. On a key with appends, every change counts as a
+    # writer.
     while waiting:
         node = program.nodes[waiting.pop()]
         if node.op.f in (READ, CAS):

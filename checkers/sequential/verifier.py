@@ -56,7 +56,10 @@ def _index_processes(history: History) -> dict[int, Any]:
 
 
 def _match_quote(recorded: Mapping[int, _Quoted], quote: Mapping[str, Any]) -> _Quoted | None:
-    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it."""
+    """Return the operation as quoted, or None if the history has neither it nor a stronger form of it.
+
+    `recorded` maps indices to operations. `quote` has the keys index, process, key, f, a and b.
+    """
     one = recorded.get(quote["index"])
     if one is None or one.process != quote["process"] or freeze(quote["key"]) != one.key:
         return None
@@ -136,6 +139,7 @@ def _compute_causality(ops: Sequence[_Quoted], order: set[tuple[int, int]]) -> s
             if len(writers) > 1:
                 return None
             found |= {(j, i) for j in writers}
+    # Add the pairs that follow by transitivity until there are none.
     while more := {(i, k) for i, j in found for j2, k in found if j == j2} - found:
         found |= more
     return found
@@ -147,9 +151,11 @@ def _has_view(ops: Sequence[_Quoted], viewer: Any, causal: bool, initial: Any) -
     closed = _compute_causality(ops, order) if causal else order
     if closed is None or any((i, i) in closed for i in range(len(ops))):
         return closed is None
+    # A view has all writes and the viewer's own ops. Only the viewer's results must be explained.
     visible = [i for i, one in enumerate(ops) if one.op.f in (WRITE, CAS) or one.process == viewer]
     answering = {n for n, i in enumerate(visible) if ops[i].process == viewer and not ops[i].op.crashed}
     seen = {(ops[i].key, ops[i].op.a) for i in range(len(ops)) if ops[i].op.f in (READ, CAS)}
+    # A return position of -1 makes an op count as completed, so that the order must include it.
     part = []
     for i in visible:  # a crashed write whose value was seen did take effect
         op = ops[i].op

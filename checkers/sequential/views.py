@@ -44,6 +44,7 @@ def find_view_violation(program: Program, sources: Sources, model: str) -> ViewV
     """Return the violation of the first process, in order of invocation, whose view has a cycle; None if no violation is certain."""
     happened = sources.list_certain_writes(program)
     writes, known = set(happened), sorted(sources.source)
+    # Causality is program order plus reads-from. PRAM ignores it. If it has a cycle, no process has a view.
     if model == PRAM:
         causality = None
     else:
@@ -58,6 +59,7 @@ def find_view_violation(program: Program, sources: Sources, model: str) -> ViewV
     if model == CONVERGENT:
         assert causality is not None
         return _check_convergence(causality, known)
+    # Each process gets a graph of its own, because different views may order concurrent writes differently.
     of_process: dict[Any, list[int]] = {}
     for read in known:
         of_process.setdefault(program.nodes[read].process, []).append(read)
@@ -78,6 +80,7 @@ def _check_convergence(graph: Graph, reads: list[int]) -> ViewViolation | None:
             for other in graph.on_key.get((key, chain), ((), ()))[1][:1]:
                 if graph.precedes(other, read):
                     graph.add(read, other, EdgeReason(AFTER, -1, read))
+    # Exactly one round: the clocks still describe causality alone, and the new edges must not become premises.
     graph.derive(reads, later=False)
     cycle = graph.compute_clocks()
     return None if cycle is None else ViewViolation(None, graph, cycle)

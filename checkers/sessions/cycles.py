@@ -47,6 +47,7 @@ def _find_shortest_cycle(left: list[Version], out: dict[Version, dict[Version, E
             waiting = following
         if start not in reached_by:
             continue  # it comes after a cycle, and is not on one
+        # The search came back to `start`. Follow the edges backwards to recover the cycle.
         path = [reached_by[start]]
         while path[-1].older != start:
             path.append(reached_by[path[-1].older])

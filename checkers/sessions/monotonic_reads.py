@@ -21,6 +21,7 @@ NAME = "monotonic-reads"
 
 def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each process, or a single one if all must agree on the order (`one_order`)."""
+    # If the demands of all processes together have no cycle, then no single process's demands have one.
     together = [edge for edges in one.reads.values() for edge in edges]
     if (found := find_version_cycle([*one.given, *together])) is None:
         return

@@ -21,6 +21,7 @@ NAME = "monotonic-writes"
 
 def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle for each reader, or a single one if all must agree on the order (`one_order`)."""
+    # The group None has the reads of all processes. If even those have no cycle, then no single reader's have one.
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     write_order = [*one.order, *one.session]
     if find_version_cycle([*write_order, *groups[None]]) is None:
@@ -31,6 +32,7 @@ def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     for process, edges in (groups if one_order else one.reads).items():
         if one.unsure if process is None else process in one.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
+        # Blame this guarantee only if the cycle needs the order of a process's own writes.
         if find_version_cycle([*one.order, *edges]) is None and (found := find_version_cycle([*write_order, *edges])) is not None:
             yield Violation(NAME, process, one.key, found)
 

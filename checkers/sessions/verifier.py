@@ -1,6 +1,8 @@
 """Verifies a witness: checks each quoted edge against the operations that it names, and that the edges form a cycle.
 
 This second, simple implementation works from the definitions alone, and shares no code with versions.py or cycles.py.
+
+A quoted edge has the keys rule, older, newer and ops (indices of invocations). A version is {"value": v} or {"revision": n}.
 """
 
 from __future__ import annotations
@@ -35,6 +37,7 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return False
     if any(freeze(one["newer"]) != freeze(two["older"]) for one, two in zip(cycle, cycle[1:] + cycle[:1], strict=True)):
         return False
+    # Each process may have its own order of versions, so a cycle may use the reads of only one, unless all must agree.
     readers = {process.get(edge["ops"][-1]) for edge in cycle if edge["rule"] in ("reads", "own-write")}
     if len(readers) > 1 and not witness["one_order"]:
         return False
@@ -71,6 +74,8 @@ class _EdgeVerifier:
             return bool(older["revision"] < newer["revision"])
         if rule == "follows" and first is last:
             return first.f == CAS and not first.crashed and self._read(first, older) and self._wrote(last, newer)
+        # The remaining rules relate two ops, of which the first returned before the second began. Except for real time, one
+        # process did both.
         if rule != "real-time" and self.process[first.index] != self.process[last.index]:
             return False
         if first.crashed or first.ret >= last.call:

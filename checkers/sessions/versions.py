@@ -10,6 +10,14 @@ The known order consists of these edges, each with the operations that show it:
     session    a process's writes of a key, in the order in which it made them; a crashed write precedes nothing
     real-time  only with `versions` = "realtime": one write was acknowledged before the other was invoked
     revision   only with `versions` = "ext": the order of the target's revisions
+
+A *demand* is an edge that a guarantee requires. Each relates two operations of one process on one key:
+
+    reads      a read, and the next read
+    own-write  a write, and a later read
+    follows    a read, and a later write
+
+The *place* of an operation is its index in `Program.nodes`.
 """
 
 from __future__ import annotations
@@ -77,9 +85,11 @@ def identify_versions(program: Program, sources: Sources, revisions: Mapping[int
         if node.writes:
             if revision is not None:
                 wrote[place] = ("revision", revision)
+            # The revision of a cas is that of the version that it wrote. The version that it read is that of its source.
             if node.op.f == CAS and (source := sources.source.get(place)) is not None:
                 read[place] = INITIAL if source < 0 else ("revision", revisions[source]) if source in revisions else None
         elif node.reads:
+            # A read that certainly saw the initial value has the initial version, whatever revision it reports.
             if revision is not None and (node.op.a != program.initial or sources.source.get(place) != -1):
                 read[place] = ("revision", revision)
             elif sources.source.get(place) == -1:
@@ -101,6 +111,7 @@ def build_key_versions(program: Program, seen: NodeVersions, versions: str) -> l
     for place, node in enumerate(program.nodes):
         key_versions = keys.setdefault(node.key, KeyVersions(node.key, [], [], [], {}, {}, [], set()))
         at = (node.key, node.process)
+        # The read comes first, so that a cas reads its old version before it writes its new one.
         if place in seen.read:
             version = seen.read[place]
             if (before := last_read.get(at)) is not None:
@@ -119,11 +130,13 @@ def build_key_versions(program: Program, seen: NodeVersions, versions: str) -> l
             key_versions.follows.extend(
                 Edge(seen.read[before], version, FOLLOWS, (before, place)) for before in reads_since_write.get(at, ())
             )
+            # A crashed write may take effect at any later time, so later ops of its process need not follow it.
             if not node.op.crashed:
                 last_write[at] = place
                 own[at] = _keep_newest([own.get(at, place), place], seen.wrote, versions)[-1]
                 if versions != "ext":
                     reads_since_write[at] = []
+    # Add the order that the `versions` option supplies. At this point `order` has one edge to each written version.
     for key_versions in keys.values():
         if versions == "ext":
             key_versions.order.extend(_make_revision_edges(key_versions, seen))
@@ -164,6 +177,8 @@ def _make_realtime_edges(program: Program, writes: list[int]) -> list[Edge]:
     at = 0
     for write in writes:
         op = program.nodes[write].op
+        # Take in the writes that returned before this one began. Each replaces those that returned before its own call,
+        # which now precede this one by transitivity.
         while at < len(by_return) and program.nodes[by_return[at]].op.ret < op.call:
             done = by_return[at]
             recent = [other for other in recent if program.nodes[other].op.ret > program.nodes[done].op.call]

@@ -21,6 +21,7 @@ NAME = "writes-follow-reads"
 
 def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     """Yield the violations on one key: a cycle of the writes alone, or one for each reader (for all together with `one_order`)."""
+    # The group None has the reads of all processes. If even those have no cycle, then no single reader's have one.
     groups = {None: [edge for edges in one.reads.values() for edge in edges]}
     demanded = [*one.given, *one.follows]
     if find_version_cycle([*demanded, *groups[None]]) is None:
@@ -31,6 +32,7 @@ def find_violations(one: KeyVersions, one_order: bool) -> Iterator[Violation]:
     for process, edges in (groups if one_order else one.reads).items():
         if one.unsure if process is None else process in one.unsure:
             continue  # its reads may contradict each other, which does not concern this guarantee
+        # Blame this guarantee only if the cycle needs an edge from a read to a later write.
         if find_version_cycle([*one.given, *edges]) is None and (found := find_version_cycle([*demanded, *edges])) is not None:
             yield Violation(NAME, process, one.key, found)
 

@@ -3,7 +3,7 @@
 For a set with adds, reads of the whole set and perhaps removes, it reports each element that was lost, read late (stale), read though never
 added, read twice in one read, back after its removal, or never read at all. Each rule concerns one element and operations that real time
 orders. For example, a read that began after an element was known to be in the set must have it, unless a remove of it may have happened
-(sweep.py, classify.py).
+(sweep.py, classify.py). A *finding* is one such problem with one element.
 
 If a linearizable set is promised and no element has a finding, order.py checks whether reads contradict each other (`nonlinearizable`).
 With that, the rules are complete for sets without removes: a history that passes is linearizable. With removes they are sound but not

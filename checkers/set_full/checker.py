@@ -42,6 +42,8 @@ QUANTILES = (0, 0.5, 0.95, 0.99, 1)
 
 
 class _KeyFinding(NamedTuple):
+    """A finding with its context: the key of its set, that set's operations (`calls`), and its final reads."""
+
     key: Hashable
     calls: SetOperations
     final: list[Read]
@@ -101,6 +103,8 @@ class SetFull:
             found += [_KeyFinding(key, calls, final, finding) for finding in of_set]
             outcomes.update(calls.outcomes)
             facts.update({"reads": len(calls.reads), "elements": len(calls.adds.keys() | calls.failed.keys()), "known": len(sweep.known)})
+            # "proved" counts the elements that some read confirms, as present or as removed. Prefiltered elements are in
+            # every read.
             facts.update({"seen": len(sweep.seen), "proved": len(sweep.seen | sweep.gone)})
             facts.update(dict.fromkeys(("elements", "known", "seen", "proved"), calls.prefiltered))
         verdict = self._build_verdict(history, found, outcomes, facts, promises_linearizability(context.expected), context.expected)
@@ -122,6 +126,7 @@ class SetFull:
         facts.update(
             {"lost": counts[LOST], "stale": counts[STALE], "never_read": counts[NEVER_READ], **_summarize_staleness(history, found)}
         )
+        # Report the types that violate the promised model first, then the tolerated ones, each by severity.
         order = [type_ for type_ in SEVERITY if type_ in broken] + [type_ for type_ in SEVERITY if type_ in counts and type_ not in broken]
         shown = [
             one

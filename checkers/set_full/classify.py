@@ -3,7 +3,7 @@
 An element that a read misses is lost if no later read has it, and stale if one does. It is also lost if a node still lacks it in the run's
 final reads, whatever other nodes return. A read that may have taken effect later counts as later, so a loss is never claimed in doubt.
 
-The rules, for a known element:
+An element is *known* once an add of it was acknowledged or a read returned it. The rules, for a known element:
 
     lost-write  a final read misses it; or some read misses it, and every read that has it had completed before that one was invoked
     stale-read  some read misses it, and it is not lost
@@ -76,10 +76,12 @@ def _classify_missing(sweep: Sweep, final: Collection[Read]) -> list[Finding]:
     found = []
     for element, miss in sweep.missing.items():
         known = sweep.known[element]
+        # A final read that misses the element makes it lost, even if other reads have it.
         if element in missing_at_end:
             kind = None if not named else ON_SOME_NODES if element in on_some_node else ON_NO_NODE
             found.append(Finding(LOST, element, known, tuple(missing_at_end[element]), miss.times, first=miss.first, kind=kind))
             continue
+        # Otherwise it is lost only if every read that has it had completed before the last read that misses it began.
         lost = last_seen.get(element, -1) < miss.last.call
         reads = (miss.last,) if lost or miss.times == 1 else (miss.first, miss.last)
         found.append(Finding(LOST if lost else STALE, element, known, reads, miss.times, lasts=lost))

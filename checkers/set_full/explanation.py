@@ -1,6 +1,7 @@
 """Turns a finding into an anomaly: the message, the operations that it names, and the witness.
 
 Users check a verdict by hand, so each message names by number the add, the operation from which the element was known, and the reads.
+sweep.py defines *known*, and classify.py findings.
 """
 
 from __future__ import annotations

@@ -1,6 +1,7 @@
 """Checks pairs of elements: finds reads that no order of the adds explains, although each element is fine by itself.
 
-It may be called only if no element has a finding. There are two rules:
+It may be called only if no element has a finding. An element is *known* once an add of it was acknowledged or a read
+returned it. There are two rules:
 
     order  a read has f and misses e, although e was known before the first add of f that may have happened was invoked
     fork   one read has a and misses b, and another has b and misses a
@@ -39,6 +40,8 @@ def find_contradiction(calls: SetOperations, sweep: Sweep) -> Contradiction | No
 
 def _find_misordered(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
     """Apply the rule `order`. Only adds invoked during the read, and elements that became known during it, can show a violation."""
+    # Sort the elements by the call of their first add, and by when they became known, so that a read finds its ranges by
+    # bisection.
     first, last = min((read.call for read in calls.reads), default=0), max((read.ret for read in calls.reads), default=0)
     begun = sorted(
         (adds[0].call, number, element) for number, (element, adds) in enumerate(calls.adds.items()) if first < adds[0].call < last
@@ -53,10 +56,12 @@ def _find_misordered(calls: SetOperations, sweep: Sweep) -> Contradiction | None
         if not during:
             continue
         present = frozenset(read.elements)
+        # Of the adds that the read shows, the one invoked last demands the most: the read took effect after that call.
         newest = next(((call, element) for call, _, element in reversed(during) if element in present), None)
         if newest is None:
             continue
         call, shown = newest
+        # So it must have all that was known by then. The sweep has checked what was known before the read began.
         for moment, element in known[bisect_right(moments, read.call) : bisect_left(moments, call)]:
             if element not in present:
                 return Contradiction("order", (read,), (element, shown), moment)
@@ -68,6 +73,7 @@ def _find_fork(calls: SetOperations, sweep: Sweep) -> Contradiction | None:
     removable = calls.removes.keys()
     contents = [(read, [e for e in read.elements if e not in removable] if removable else read.elements) for read in calls.reads]
     contents.sort(key=lambda pair: len(pair[1]))
+    # Inclusion is transitive, so comparing neighbours is enough.
     for (smaller, fewer), (larger, more) in pairwise(contents):
         if not frozenset(more).issuperset(fewer):
             first = _pick_earliest(frozenset(fewer).difference(more), sweep)

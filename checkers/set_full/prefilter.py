@@ -31,6 +31,8 @@ def prefilter_set_run(lines: RunLines) -> SetOperations | None:
     try:
         call, done = outline.calls()
         outcome = np.where(done < 0, KINDS[INFO], outline.kind[done])
+        # From here on, arrays have one entry per call. `call` and `done` are the lines of its invocation and its
+        # completion.
         adds, reads = (
             (outline.named("add") & (lines.value > NON_INTEGER))[call],
             (outline.named("read") & (lines.value == NULL_VALUE))[call],
@@ -42,12 +44,15 @@ def prefilter_set_run(lines: RunLines) -> SetOperations | None:
     except (HistoryError, msgspec.ValidationError, OverflowError):
         return None
     element = lines.value[call]
+    # Start with the adds acknowledged before the first read began. Keep those that occur once among the adds, and once in
+    # each read.
     sound = adds & (outcome == KINDS[OK]) & (done < (call[reads][0] if read_contents else 0))
     for elements in (element[adds], *read_contents):
         sound[sound] = _occurs_once(element[sound], elements)
     calls = SetOperations()
     calls.prefiltered = int(sound.sum())
     calls.outcomes = {type_: int((adds & (outcome == KINDS[type_])).sum()) for type_ in calls.outcomes}
+    # Only the remaining elements become Python objects, in the adds and in the reads.
     rest = (column[adds & ~sound].tolist() for column in (element, call, done, outcome, outline.process[call]))
     for one, begun, ended, kind, process in zip(*rest, strict=True):
         if kind == KINDS[FAIL]:

@@ -40,6 +40,7 @@ def find_session_violations(calls: SetOperations, elements: Collection[Hashable]
         reads.setdefault(read.process, []).append(read)
     for process, of_process in reads.items():
         own = sorted(adds.get(process, ()), key=lambda add: add[:2])
+        # Replay the process. `added` and `seen` map what it has added, and read, so far to the invocation that did so.
         added: dict[Hashable, int] = {}
         seen: dict[Hashable, int] = {}
         at = 0
@@ -53,6 +54,7 @@ def find_session_violations(calls: SetOperations, elements: Collection[Hashable]
                     of_element = found.setdefault(element, {})
                     if guarantee not in of_element or read.call < of_element[guarantee].read.call:
                         of_element[guarantee] = SessionViolation(guarantee, read, known[element])
+            # Later reads must have these too, except for an element that was read before any add of it began.
             for element in present:
                 if calls.adds[element][0].call < read.ret:
                     seen.setdefault(element, read.call)

@@ -51,6 +51,7 @@ class Sweep:
     resurrected           element -> the read that shows the problem and was invoked last
     seen                  the known elements that are in some read
     gone                  the removed elements that are absent from some read that began later
+    calls                 the set's operations
     first_remove          element -> the invocation of its first remove that may have happened
     """
 
@@ -64,10 +65,11 @@ class Sweep:
         self.seen: set[Hashable] = set()
         self.gone: set[Hashable] = set()
         self._unseen: set[Hashable] = set()  # acknowledged, but in no read so far
-        self._missed: list[tuple[Read, list[Hashable]]] = []
+        self._missed: list[tuple[Read, list[Hashable]]] = []  # each read, and the required elements that it lacks
         self._known_order: list[Hashable] = []  # known elements, in the order in which they were known
         self._first_call = {element: adds[0].call for element, adds in calls.adds.items()}
         self.first_remove = {element: removes[0].call for element, removes in calls.removes.items()}
+        # element -> its successful removes
         self._removed = {element: done for element, changes in calls.removes.items() if (done := _keep_completed(changes))}
         self._sweep()
 
@@ -84,6 +86,8 @@ class Sweep:
             until = bisect_left(acks, moment, at, key=itemgetter(0))
             self._acknowledge(acks[at:until])
             at = until
+            # At its invocation, note how many elements the read must have. Check it at its completion, because the
+            # elements that it reveals are known only from then on.
             if begin:
                 known_before[number] = len(self._known_order)
             else:
@@ -104,9 +108,11 @@ class Sweep:
         """Check a read at its completion. It must have the first `known_before` known elements."""
         present = frozenset(read.elements)
         required = self._known_order[:known_before]
+        # One set operation decides the usual case, in which nothing is missing.
         has_all = present.issuperset(required)
         if not has_all:
             missed = [element for element in required if element not in present]
+            # An element may be absent if a remove of it was invoked before the read completed.
             if self.first_remove:
                 missed = [element for element in missed if self.first_remove.get(element, INFINITY) > read.ret]
             self._missed.append((read, missed))
@@ -118,10 +124,12 @@ class Sweep:
                 self.seen.add(element)
             else:
                 self.phantoms.setdefault(element, read)
+        # Track `seen` through the elements that no read has had yet, which are usually few.
         if self._unseen:
             newly = self._unseen & present
             self._unseen -= newly
             self.seen |= newly
+        # The set is smaller than the list only if some element is there twice.
         if len(present) < len(read.elements):
             for element, count in Counter(read.elements).items():
                 if count > 1:
@@ -135,6 +143,8 @@ class Sweep:
         first: dict[Hashable, Read] = {}
         last: dict[Hashable, Read] = {}
         times: Counter[Hashable] = Counter()
+        # Later updates overwrite earlier ones, so a forward pass leaves the last read of each element, and a backward pass
+        # the first.
         for read, elements in self._missed:
             last.update(dict.fromkeys(elements, read))
             times.update(elements)
@@ -155,6 +165,7 @@ class Sweep:
             if element not in present:
                 self.gone.add(element)
                 continue
+            # The element is there although it was removed. The remove that was invoked last comes after the most adds.
             newest = max(remove.call for remove in before)
             adds = [add for add in self.calls.adds.get(element, ()) if add.call < read.ret]
             recorded = self.resurrected.get(element)

@@ -13,6 +13,8 @@ from splitbrain.harness.history.history import Call, History
 
 
 class _Op(NamedTuple):
+    """An operation that did not fail. `ret` is None unless it succeeded, and `value` is the element, or the list that a read returned."""
+
     f: str
     call: int
     ret: int | None
@@ -41,11 +43,15 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
         return bool(quoted) and all(_count(r, element) > 1 for r in quoted)
     if anomaly.type == "resurrected":
         return bool(quoted) and all(_count(r, element) > 0 and _was_removed(r, adds, removes) for r in quoted)
+    # The other types depend on when the element became known: at its first acknowledged add, or the first read that has
+    # it.
     known = min([op.ret for op in adds if op.ret is not None] + [_ret(op) for op in having], default=None)
     if known is None or known != witness["known"]:
         return False
     if anomaly.type == "never-read":
         return not removes and not having and all(r.call < known for r in reads)
+    # Each quoted read must miss the element, begin after it was known, and end before any remove of it began. The element
+    # is stale if a read that may be later has it, and lost if none does or the quoted reads are final.
     all_miss = all(not _count(r, element) and known < r.call and not any(m.call < _ret(r) for m in removes) for r in quoted)
     later = [r for r in having if _ret(r) > max((q.call for q in quoted), default=0)]
     if anomaly.type == "stale-read":
@@ -55,7 +61,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _contradicts(one: dict[str, Any], element: Any, ops: list[_Op], removes: list[_Op]) -> bool:
-    """Return whether the read misses an element that its own process had added or read before it began."""
+    """Return whether a read misses an element that its own process had added or read before it began.
+
+    `violation` has the keys guarantee, read and before; the last two are the invocations of that read and of the earlier operation.
+    """
     read, before = (next(op for op in ops if op.call == one[name]) for name in ("read", "before"))
     if one["guarantee"] == "read-your-writes":
         had = before.f == "add" and _is_same(before.value, element)

@@ -1,5 +1,8 @@
 """The base class of queues, stacks and other containers: values go in and come out, and null means empty.
 
+A *put* adds an element (enqueue, push), a *take* removes and returns one (dequeue, pop), and a *peek* only returns it. model.py defines
+acts, and the contracts of the methods.
+
 The rules on read-only acts, needless crashed acts and shrinking are the same for all of them. They hold because no act on one element needs
 another element to be present, so a legal sequence stays legal when all acts on some values are dropped.
 """

@@ -19,7 +19,10 @@ READS, WRITES = frozenset({"r", "read"}), frozenset({"w", "write"})
 
 
 class Effect(NamedTuple):
-    """What an act reads from the state before it, and what it writes; `possible` is False if it contradicts itself."""
+    """What an act reads from the state before it, and what it writes; `keys` has every key that it uses.
+
+    `possible` is False if the act contradicts itself, for example by not reading its own write.
+    """
 
     reads: dict[Any, Any]
     writes: dict[Any, Any]
@@ -123,11 +126,13 @@ def _compute_effect(act: Act, where: str) -> Effect:
 
 
 def _replay(micro: Sequence[tuple[str, Any, Any]], seen: bool) -> Effect:
-    """Run the micro-ops in turn, and return what they require and what they write. Reads count only if their results were `seen`."""
+    """Run the micro-ops in turn, and return what they require and what they write. Reads count only if `has_results`."""
     reads: dict[Any, Any] = {}
     writes: dict[Any, Any] = {}
     possible = True
     for kind, key, value in micro:
+        # A read after the act's own write must return that write. Any other read is a requirement on the state before the
+        # act.
         if kind == "w":
             writes[key] = value
         elif seen and key in writes:

@@ -1,6 +1,7 @@
 """Priority queue: poll takes the largest element (or the smallest), peek looks at it; both return null if it is empty.
 
-Values may repeat; all are numbers, or all are strings.
+Values may repeat; all are numbers, or all are strings. The *rank* of an element is its value for sorting, and the *first* rank is the one
+that a poll takes.
 """
 
 from __future__ import annotations
@@ -28,8 +29,8 @@ class PriorityQueue(Container):
     initial: Any = ()
 
     def __init__(self, smallest_first: bool = False) -> None:
-        self.end = 0 if smallest_first else -1
-        self.kind: type | None = None
+        self.end = 0 if smallest_first else -1  # the end of the state at which a poll takes
+        self.kind: type | None = None  # the type of the values inserted so far
 
     def admit(self, act: Act, where: str) -> None:
         """Require the inserted values to be comparable with each other."""
