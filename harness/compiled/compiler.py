@@ -2,7 +2,8 @@
 
 numba's usual wrappers convert Python objects and need numba in every process. Instead, this module generates a small entry function that
 takes the address of a block of 64-bit slots. It rebuilds the arguments from the slots, calls the kernel, and writes the result over the
-same slots. For `total(values, start)` with the signature "<i4:1 i", the generated source is:
+same slots. For `total(values, start)` with the signature "<i4:1 i" (a one-dimensional int32 array and an integer; see kernels.py), the
+generated source is:
 
     def entry(block):
         slots = carray(pointer(block, int64), 3)
@@ -41,6 +42,8 @@ def compile_kernel(kernel: KernelSource, signature: str) -> MachineCode:
     """Compile a kernel for one signature (see kernels.py). Raise numba's errors for code that it cannot compile."""
     call = _get_dispatcher(kernel)
     tokens, slot_numbers = iter(signature.split()), count()
+    # Each call takes the tokens of one whole argument from the shared iterator, and the next slot numbers from the
+    # counter.
     arguments = [_parse_argument(token, tokens, slot_numbers) for token in tokens]
     # Compile the kernel itself first: its inferred return type determines how the result is stored.
     call.compile(tuple(type_ for type_, _ in arguments))
@@ -51,6 +54,7 @@ def compile_kernel(kernel: KernelSource, signature: str) -> MachineCode:
     gives = _emit_result_stores("r", result, count(), stores)
     # Arguments and result share the block, so it must hold the longer of the two.
     slot_count = max(next(slot_numbers), len(stores), 1)
+    # Generate the source of the entry function (see the example at the top), and compile it too.
     body = [
         f"slots = carray(pointer(block, int64), {slot_count})",
         f"r = call({', '.join(text for _, text in arguments)})",
@@ -65,9 +69,10 @@ def compile_kernel(kernel: KernelSource, signature: str) -> MachineCode:
 
 
 def _get_dispatcher(kernel: KernelSource | FunctionType) -> Any:
-    """Return numba's dispatcher for a function, creating dispatchers for the functions that it calls.
+    """Return numba's dispatcher for a function: the object that compiles it for each signature and that compiled code can call.
 
-    Functions that allocate nothing (`_nrt=False`) are inlined by LLVM, unless they have `inline="never"`.
+    Dispatchers for the functions that it calls are created too. Functions that allocate nothing (`_nrt=False`) are inlined by LLVM, unless
+    they have `inline="never"`.
     """
     function, options = (kernel.function, kernel.options) if isinstance(kernel, KernelSource) else (kernel, {})
     if function not in _dispatchers:
@@ -97,6 +102,7 @@ def _parse_argument(token: str, tokens: Iterator[str], slot_numbers: Iterator[in
     at = next(slot_numbers)
     if token in ("i", "b"):
         return (types.int64, f"slots[{at}]") if token == "i" else (types.boolean, f"(slots[{at}] != 0)")
+    # An array: the slot taken above holds its address, and one more slot per dimension holds its shape.
     dtype, _, dimensions = token.partition(":")
     element = from_dtype(np.dtype(dtype))
     shape = ", ".join(f"slots[{next(slot_numbers)}]" for _ in range(int(dimensions)))
@@ -110,11 +116,12 @@ _DTYPES = {
 
 
 def _emit_result_stores(name: str, result: Any, slot_numbers: Iterator[int], lines: list[str]) -> ResultType:
-    """Append to `lines` the statements that write the value `name` to the slots, and return its type as in `MachineCode.gives`."""
+    """Append to `statements` the source that writes `expression` to the slots. Return its type as in `MachineCode.gives`."""
     if isinstance(result, types.BaseTuple):
         return [_emit_result_stores(f"{name}[{at}]", one, slot_numbers, lines) for at, one in enumerate(result.types)]
     if isinstance(result, types.Array):
         assert result.layout == "C", "a result must be a contiguous array"
+        # An array is returned as its allocation header, its address and its shape.
         values = [f"owner({name})", f"address({name})", *(f"{name}.shape[{at}]" for at in range(result.ndim))]
         lines += [f"slots[{next(slot_numbers)}] = {value}" for value in values]
         return f"{as_dtype(result.dtype).str}:{result.ndim}"
@@ -126,9 +133,10 @@ def _emit_result_stores(name: str, result: Any, slot_numbers: Iterator[int], lin
     return "b" if isinstance(result, types.Boolean) else "i"
 
 
+# An intrinsic runs at compile time. It gets the types of its arguments, and returns its signature and a function that emits its LLVM IR.
 @_intrinsic
 def _pointer(context: Any, address: Any, of: Any) -> Any:
-    """Cast an integer address to a pointer to elements of type `of`."""
+    """Cast an integer address to a pointer to elements of `element_type`."""
 
     def code(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
         return builder.inttoptr(arguments[0], context.get_value_type(signature.return_type))

@@ -81,7 +81,7 @@ class Kernel(KernelSource):
         super().__init__(function, options)
         self.__doc__, self.__name__, self.__module__ = function.__doc__, function.__name__, function.__module__
         self._loaded: dict[str, tuple[Any, Any]] = {}  # signature -> (entry function, result type)
-        self._cached: dict[str, MachineCode] | None = None
+        self._cached: dict[str, MachineCode] | None = None  # the content of the cache files, once they are read
 
     @property
     def signatures(self) -> list[str]:
@@ -100,6 +100,8 @@ class Kernel(KernelSource):
         # The result is written over the arguments and may need more slots.
         slots += [0] * (_count_slots(result_type) - len(slots))
         block = array("q", slots)  # raises OverflowError for numbers beyond 64 bits
+        # numba's calling convention needs addresses for a return value and an exception. Neither is read: the result is in
+        # the slots, and a non-zero status reports the failure.
         unused = ctypes.c_int64()
         if entry(ctypes.addressof(unused), ctypes.addressof(unused), block.buffer_info()[0]):  # the only possible failure in a kernel
             raise MemoryError(f"{self.__name__} could not allocate memory")
@@ -128,6 +130,7 @@ class Kernel(KernelSource):
         """Return the cached code of this kernel by signature."""
         if self._cached is None:
             cached: dict[str, MachineCode] = {}
+            # Merge in reverse order, so that the first folder wins where both have a signature.
             for folder in CACHE_FOLDERS[::-1]:
                 with suppress(OSError, msgspec.MsgspecError):  # missing or damaged files are compiled again
                     cached |= msgspec.msgpack.decode((folder / self._file_name()).read_bytes(), type=dict[str, MachineCode])
@@ -165,6 +168,7 @@ def _hash_kernel(kernel: Kernel) -> str:
     hashed = blake2b(digest_size=12)
     # The leading number is a version: changing it invalidates every cache.
     hashed.update(f"2 {llvmlite.__version__} {binding.get_host_cpu_name()} {binding.get_host_cpu_features().flatten()}".encode())
+    # Walk the call graph from the kernel, and hash each function once.
     stack: list[Any] = [kernel]
     while stack:
         one = stack.pop()
@@ -225,6 +229,7 @@ def _pack_argument(argument: Any, slots: list[int], copies: list[tuple[Any, Any]
 def _count_slots(result_type: ResultType) -> int:
     """Return the number of slots that a result of this type takes."""
     if isinstance(result_type, str):
+        # An array ("dtype:dimensions") takes a slot for its allocation header, one for its address, and one per dimension.
         return 2 + int(result_type.partition(":")[2]) if ":" in result_type else 1
     return sum(map(_count_slots, result_type))
 
@@ -248,7 +253,7 @@ def is_cold(kernel: Any) -> bool:
 
 
 def announce_compilation(kernel: Any, what: str) -> bool:
-    """Print a notice on stderr if `kernel` must be compiled first, and return whether so. Pass the last kernel that `what` needs."""
+    """Print a notice on stderr if `kernel` must be compiled first, and return whether so. Pass the last kernel that `task` needs."""
     cold = is_cold(kernel)
     if cold:
         print(f"compiling code for {what}, only once; `splitbrain prepare --kernels` does it beforehand", file=sys.stderr, flush=True)

@@ -12,6 +12,10 @@ That is marked by a 1 in the destructor field (`%apart` in the IR); no destructo
 
 Invariant: whoever drops the last reference frees the allocation. For example, a kernel that returns `np.empty(n)` leaves it with one
 reference. `wrap_array` makes a numpy array of that memory without copying, and drops the reference when the array is garbage-collected.
+
+In `_RUNTIME`, `@put` and `@get` write and read the header field at an offset, and `@head` initializes a header with one reference.
+`NRT_MemInfo_alloc_aligned` reserves 64 bytes for the header plus one alignment, and rounds the data address down to that alignment. The
+`varsize` functions allocate and resize a list, and `NRT_MemInfo_call_dtor` frees either kind of allocation.
 """
 
 from __future__ import annotations
@@ -43,17 +47,20 @@ class MachineCode(NamedTuple):
 def wrap_array(dtype: str, owner: int, address: int, shape: tuple[int, ...], arguments: tuple[Any, ...]) -> np.ndarray[Any, Any]:
     """Return the array that a kernel returned, without copying it.
 
-    `owner` is the address of its allocation header, which is released with the array; or 0 if the array is a view of an argument.
+    `header_address` locates its allocation header, which is released together with the array. It is 0 if the array is a view of one of the
+    kernel's `arguments`.
     """
     import numpy as np
 
     size = int(np.prod(shape))
     if not owner:
+        # The view begins at the argument's first element, so the address identifies the argument.
         argument = next(one for one in arguments if isinstance(one, np.ndarray) and one.ctypes.data == address)
         return argument.reshape(-1)[:size].reshape(shape)
     if not size:
         _release(owner)
         return np.empty(shape, dtype)
+    # The numpy array and all its views keep `memory` alive, so the finalizer runs only after the last of them is gone.
     memory: Any = (ctypes.c_uint8 * (size * np.dtype(dtype).itemsize)).from_address(address)
     weakref.finalize(memory, _release, owner).atexit = False
     array: np.ndarray[Any, Any] = np.frombuffer(memory, np.uint8).view(dtype).reshape(shape)
@@ -62,13 +69,15 @@ def wrap_array(dtype: str, owner: int, address: int, shape: tuple[int, ...], arg
 
 def _release(owner: int) -> None:
     """Drop one reference to an allocation, and free it if that was the last."""
+    # The reference count is the first field of the header.
     references = ctypes.c_int64.from_address(owner)
     references.value -= 1
     if not references.value:
         _free(owner)
 
 
-# Integers instead of pointers wherever nothing is read or written, so that the code works for LLVM with and without typed pointers.
+# Addresses are passed as integers, and become pointers only for a load or store. That makes the code easy to adapt to LLVM versions with
+# and without typed pointers (see `_link_runtime`).
 _RUNTIME = """
 declare i64 @malloc(i64)
 declare i64 @realloc(i64, i64)
@@ -187,7 +196,7 @@ _RUNTIME_SYMBOLS = (
 _POINTER = ctypes.c_void_p
 # CFUNCTYPE releases the GIL during the call, like numba's `nogil`. That is safe because kernels never call into Python.
 _ENTRY = ctypes.CFUNCTYPE(ctypes.c_int32, _POINTER, _POINTER, _POINTER)
-_trackers: list[Any] = []  # code stays loaded as long as LLVM's trackers live
+_trackers: list[Any] = []  # LLVM's handles for linked code, which is unloaded when its handle is garbage-collected
 
 
 @cache
@@ -226,6 +235,7 @@ def link_code(name: str, code: MachineCode) -> Any:
     from llvmlite import binding
 
     library = binding.JITLibraryBuilder().add_object_img(code.image).add_current_process().export_symbol(code.symbol)
+    # Resolve the code's calls to numba's runtime with the replacements in `_RUNTIME`.
     for symbol, address in _link_runtime().items():
         library.import_symbol(symbol, address)
     tracker = library.link(_get_linker(), f"{name} {len(_trackers)}")  # names must be unique

@@ -19,7 +19,8 @@ class KernelSource:
 
 
 def iter_used_globals(code: CodeType, names: dict[str, Any]) -> Iterator[tuple[str, Any]]:
-    """Yield (name, value) for the kernels, functions and constants among `names` that the code uses. Skip modules."""
+    """Yield (name, value) for the kernels, functions and constants in `namespace` that the code uses. Skip modules."""
+    # Nested functions and comprehensions can have code objects of their own, with their own global names.
     inner = [one for one in code.co_consts if isinstance(one, CodeType)]
     for name in sorted({name for one in (code, *inner) for name in one.co_names}):
         if name in names and not isinstance(names[name], ModuleType):

@@ -56,7 +56,7 @@ def resolve_name(text: str, known: Sequence[Aliases]) -> list[Aliases]:
     )
     for number, matches in enumerate(matchers):
         if found := [each for each in known if text and matches(each)]:
-            # rules 3 and 6 (name, id) must match only once
+            # A normalized name (matcher 3) or an id prefix (matcher 6) must match one entry, and all matches must be in one project.
             if (len(found) > 1 and number in (3, 6)) or len({each.home for each in found}) > 1:
                 raise UsageError(f"{text!r} may be {' or '.join(each.name for each in found)}", way_out="write the whole name")
             return found
@@ -68,6 +68,7 @@ def resolve_names(texts: Iterable[str], known: Sequence[Aliases]) -> tuple[list[
     found: list[Aliases] = []
     missing: list[str] = []
     for text in texts:
+        # Try the whole text as one name first, and split it only if that fails.
         for part in [text] if resolve_name(text, known) else filter(None, _SEPARATOR.split(text)):
             found += (resolved := resolve_name(part, known))
             missing += [] if resolved else [part]

@@ -20,29 +20,36 @@ MASK_IN_COMMAND = "***masked***"  # a replay must recognize it, and commands may
 MIN_SECRET_LINE_LENGTH = 16  # lines of a multi-line secret, such as a private key, are masked separately from this length on
 
 _KEYWORD = r"(?i:password|passwd|pwd|secret|token|api_?key)=(?!env:)"
+# In free text: the password in scheme://user:password@, or in a query parameter. The groups hold the text before it.
 _IN_TEXT = re.compile(
     r"""(://[^\s/:@"<>]{0,256}:)[^\s/"<>]{1,512}(?=@)|([?&](?:amp;)?\w{0,20}""" + _KEYWORD + r""")[^\s&"'<>\\]{1,512}""",
 )
 _IN_OPTION = (  # an option's value has no surrounding text, so its password may contain anything
-    re.compile(r"(://[^\s/:@]{0,256}:)(?!\d+/)((?:(?!://).){1,512})(?=@)"),
-    re.compile(r"(^[\w.-]+:)(.+)(?=@(?:tcp|unix)\()"),
-    re.compile(r"([?&]\w{0,20}" + _KEYWORD + r")([^\s&;]+)"),
-    re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),
+    re.compile(r"(://[^\s/:@]{0,256}:)(?!\d+/)((?:(?!://).){1,512})(?=@)"),  # scheme://user:password@host
+    re.compile(r"(^[\w.-]+:)(.+)(?=@(?:tcp|unix)\()"),  # user:password@tcp(host)
+    re.compile(r"([?&]\w{0,20}" + _KEYWORD + r")([^\s&;]+)"),  # ?password=...
+    re.compile(r"((?:^|[;\s])[\w-]{0,20}(?i:password|passwd)(?:=| = ?)(?!env:))('[^']*'|[^\s;]+)"),  # password=... among other settings
     re.compile(r"(; ?(?i:pwd)=(?!env:))([^\s;]+)"),  # ODBC
     re.compile(r"(nats://)([^\s/:@]{1,512})(?=@)"),  # a token; in other schemes, a user name
 )
-_ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")
+_ORDINARY = re.compile(r".{,5}|[a-z_-]{,11}|[A-Z_]{,11}|[\d.]+")  # a short secret, a word or a number; any other secret is distinctive
 _NAME = re.compile(r"[^\s=@]*")  # a key, an address or another name, as opposed to a sentence
 
 
 class _SecretRegistry:
-    """The secrets of this process, as patterns."""
+    """The secrets of this process, as patterns.
+
+    all          matches every secret; ordinary words only as whole words
+    distinctive  matches only the distinctive secrets
+    hints        byte strings for a quick test: every line with a secret contains one of them
+    numbers      secret -> its number in `mask_value`
+    """
 
     def __init__(self) -> None:
         self.secrets: set[str] = set()
         self.all: re.Pattern[str] | None = None
         self.distinctive: re.Pattern[str] | None = None
-        self.hints: tuple[bytes, ...] = (b"://",)  # one of them is in every line of JSON that has a secret
+        self.hints: tuple[bytes, ...] = (b"://",)
         self.numbers: dict[str, int] = {}
 
 
@@ -60,6 +67,7 @@ def register_secrets(secrets: Iterable[str]) -> None:
     ordinary = [rf"(?<![\w-]){_build_pattern(secret)}(?![\w-])" for secret in ordered if _ORDINARY.fullmatch(secret)]
     _registry.distinctive = re.compile("|".join(distinctive)) if distinctive else None
     _registry.all = re.compile("|".join([*distinctive, *ordinary]))
+    # Escaping and percent-encoding leave letters and digits alone, so a secret's longest run of them is in all its forms.
     _registry.hints = (b"://", *{max(re.findall("[A-Za-z0-9]*", secret), key=len).encode() for secret in ordered})
 
 
@@ -150,6 +158,7 @@ def mask_value(value: Any) -> Any:
 
 
 def _select_pattern(text: str) -> re.Pattern[str] | None:
+    """Return the pattern for a text: if it is a single name, ordinary words in it are not masked."""
     return _registry.distinctive if _NAME.fullmatch(text) else _registry.all
 
 

@@ -1,8 +1,8 @@
 """Decides which nodes clients talk to, if an attached project has other services too: a web server, a Sentinel, an exporter.
 
 Faults affect the whole project, but only its databases are tested. The other nodes are partitioned along with the databases, but are never
-selected at random, and get no readiness checks, final reads or queries. The target's `serves` decides, together with the cluster's check
-for the client port (its attribute `get_non_target_nodes`).
+selected at random, and get no readiness checks, final reads or queries. Clients talk to a node if the target's `serves` accepts it and the
+cluster has not listed it in its attribute `apart`, after checking for the client port.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def list_data_nodes(cluster: Cluster) -> list[str]:
 
 
 def make_target_site(cluster: Cluster) -> Any:
-    """Return the cluster as a site that has only the target's nodes."""
+    """Return the cluster as a `Site` (a target's view of it) that has only the target's nodes."""
     return _TargetSite(cluster) if get_non_target_nodes(cluster) else cluster
 
 

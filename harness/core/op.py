@@ -26,7 +26,7 @@ class Op(msgspec.Struct, gc=False):
 
     index    position in the history, dense from 0
     time     ns since the run's start on the controller's monotonic clock
-    process  int for clients; "nemesis" or "nemesis:<line>" for faults
+    process  int for clients; "nemesis" or "nemesis:<line>" (a line of the schedule) for faults
     type     invoke | ok | fail | info
     f        the operation: read, write, cas, txn, add, partition, heal, ...
     value    JSON; the completion carries the completed value

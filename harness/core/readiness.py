@@ -20,7 +20,7 @@ from splitbrain.harness.core.util.log_tail import quote_log
 from splitbrain.harness.core.util.user_code import PROGRAMMING_ERRORS, call_hook, to_user_error
 
 POLL_INTERVAL_S = 0.1
-LAST_TRY_S = 2.0
+LAST_TRY_S = 2.0  # the time limit of the extra probe in `find_still_down`
 PROBE_TIMEOUT_S = 5.0  # timeout of one attempt, since a paused or isolated node does not answer
 
 

@@ -225,6 +225,7 @@ def _list_own_classes(module: Any) -> list[str]:
 
 
 def _list_frames(error: BaseException) -> list[Any]:
+    """Return the traceback entries of an exception, innermost first."""
     frames, traceback = [], error.__traceback__
     while traceback is not None:
         frames.append(traceback)

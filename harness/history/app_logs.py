@@ -17,8 +17,11 @@ _TYPE = re.compile(rb'(?i)\{[^\n]*(?:"type"\s*:\s*":?|:type\s+:)(?:invoke|ok|fai
 def strip_log_prefixes(data: bytes) -> tuple[bytes, list[str]] | None:
     """Return (the log with only its operations left, notes on skipped lines), or None if it is not such a log."""
     head = data[:HEAD_BYTES].lstrip()
+    # A file that begins like JSON or EDN is a plain history, not a log.
     if head[:1] in (b"{", b"#", b";", b"(", b"") or re.match(rb"\[\s*[\[{#]", head):
         return None
+    # Take the text before the first operation. A quote in it means that the operation is inside a string. Without any
+    # operation, the default makes the same test fail.
     first = next((line.partition(b"{")[0] for line in head.split(b"\n") if _TYPE.search(line)), b'"')
     if b'"' in first:
         return None

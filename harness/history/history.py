@@ -35,7 +35,14 @@ class Call(NamedTuple):
 
 
 class History:
-    """Ops in index order, with the file's header and the reader's notes. A large history also has `columns`, `txns` or `lines`."""
+    """Ops in index order, with the file's header and the reader's notes for the user.
+
+    A large history also has arrays, which are None otherwise:
+
+    columns  for operations on objects such as registers, queues and sets
+    txns     for transactions
+    lines    for a long run of Splitbrain's own
+    """
 
     def __init__(
         self, ops: Sequence[Op], header: dict[str, Any] | None = None, notes: Sequence[str] = (), columns: Columns | None = None
@@ -44,9 +51,9 @@ class History:
         self.header = header or {}
         self.notes = list(notes)
         self.columns = columns
-        self.txns: TxnColumns | None = None  # for a large history of transactions
-        self.lines: RunLines | None = None  # for a long run of our own
-        self.shared: dict[str, Any] = {}  # checker -> the result of its `warm`, computed before the checkers are forked
+        self.txns: TxnColumns | None = None
+        self.lines: RunLines | None = None
+        self.shared: dict[str, Any] = {}  # checker -> what its method `warm` computed before the checkers were forked
 
     def __len__(self) -> int:
         return len(self.ops)
@@ -57,6 +64,7 @@ class History:
         columns = self.columns or self.txns or getattr(self.ops, "columns", None)
         if columns is None:
             return sum(isinstance(op.process, int) for op in self.ops if op.type == INVOKE)
+        # Kind 0 is an invocation, and the nemesis has process -1. Columns without `process` have only clients.
         return int(((columns.kind == 0) & (getattr(columns, "process", 0) >= 0)).sum())
 
     @cached_property
@@ -89,7 +97,7 @@ class History:
 
         Raise HistoryError, naming the index, if a completion has no invocation or a process has two pending ops.
         """
-        pending: dict[int | str, int] = {}
+        pending: dict[int | str, int] = {}  # process -> the place of its pending op in `invoked`
         invoked: list[Op] = []
         completed: list[Op | None] = []
         for op in self.of_nemesis() if nemesis else self.ops:

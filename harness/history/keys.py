@@ -16,7 +16,7 @@ from splitbrain.harness.history.history import History
 
 
 def is_keyed_by_tuples(ops: Iterable[Op], asking: Set[str]) -> bool:
-    """Return whether values are Jepsen's [key, value] tuples: all ops whose f is in `asking` are invoked with [key, nil].
+    """Return whether values are Jepsen's [key, value] tuples: all ops whose f is in `read_fs` are invoked with [key, nil].
 
     If there are no such ops, `cas` decides: in [k, [old, new]], k is a key if all written values are pairs too.
     """

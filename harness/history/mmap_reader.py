@@ -1,7 +1,7 @@
 """Reads large histories through a memory map, without copying the file into the process's own memory.
 
-A copy takes a tenth of a check's time, and as much memory as the file has. Only the array readers work on a map; compressed files, other
-encodings and anything else that they reject go to the general reader.
+A copy takes a tenth of a check's time, and as much memory as the file has. Only the array readers (the package `arrays`) work on a map;
+compressed files, other encodings and anything else that they reject go to the format's general reader, which is pure Python.
 
 If the file is truncated while it is mapped, the operating system kills the process with SIGBUS. The handler can only print what happened
 and exit. So only Splitbrain's own command maps files, and programs that import Splitbrain read a copy.

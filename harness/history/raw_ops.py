@@ -25,7 +25,10 @@ SECOND = 1_000_000_000
 
 
 class RawOp(msgspec.Struct, gc=False):
-    """An operation of another tool: fields in any order, several of them optional."""
+    """An operation of another tool: fields in any order, several of them optional.
+
+    The fields up to `ext` are those of `Op`. `key` is merged into the value, and the fields after it are Jepsen's and go into `ext`.
+    """
 
     type: str
     f: Any = None
@@ -114,7 +117,7 @@ def _normalize_name(name: str) -> str:
 def needs_no_filling(ops: Sequence[Op], ours: bool) -> bool:
     """Return whether the ops can be used as they are.
 
-    Indices must be positions, types valid and clients numbers. Unless the file is `ours`, every `info` must have its value.
+    Indices must be positions, types valid and clients numbers. Unless Splitbrain wrote the file (`ours`), every `info` must have its value.
     """
     if any(op.index != i for i, op in enumerate(ops)) or not TYPES.issuperset({op.type for op in ops}):
         return False
@@ -131,6 +134,7 @@ def convert_raw_ops(path: Path, raws: Sequence[RawOp], offset: int) -> list[Op]:
     no_processes = all(raw.process is None for raw in raws)  # as in the example of the Elle paper: completions follow their invocations
     _normalize_ops(path, raws, offset, no_processes)
     times = _parse_times(path, raws, offset)
+    # Indices that equal the positions vouch for the order. If they are missing or different, it must be checked.
     if any(raw.index != i for i, raw in enumerate(raws)):
         _check_order(path, raws, times, offset)
     unit = SECOND if _are_seconds([time for time in times if time is not None]) else 1
@@ -236,9 +240,8 @@ def _reversed_by_time(raws: Sequence[RawOp], optional_times: Sequence[float | No
     if len(times) < len(raws):
         return None
     tolerance = (max(times, default=0) - min(times, default=0)) / 10
-    opened: dict[
-        Any, tuple[int, int]
-    ] = {}  # process -> its invocation, and the op with the latest start time among those that ended before it
+    opened: dict[Any, tuple[int, int]] = {}  # process -> (its pending invocation, what `newest` was at that point)
+    # Sweep in file order. `newest` is the latest invocation, by time, among the ops that have completed so far.
     latest = -1
     for i, raw in enumerate(raws):
         if raw.type == INVOKE:

@@ -32,6 +32,7 @@ def read_history(path: Path, format: str = "auto", *, every_op: bool = False) ->
     named_format = load_format(format) if format != "auto" else None
     path, names = _resolve_path(path, format)
     size_before = _get_size(path)
+    # Map the file only in Splitbrain's own process, since truncating a mapped file ends the process (mmap_reader.py).
     if not names and not every_op and history_package.own_process and size_before >= mmap_reader.MIN_MAPPED_BYTES:
         _check_memory(path, size_before, copies=0)
         if (history := mmap_reader.read_mapped(path, size_before, format)) is not None:
@@ -52,7 +53,7 @@ def _check_size_unchanged(path: Path, size_before: int, history: History) -> His
 
 
 def _read_with_format(path: Path, format: str, named_format: Format | None, names: bytes, every_op: bool) -> History:
-    """Read the history with its format's reader. `names` lists the files if the path is a folder."""
+    """Read the history with its format's reader. `folder_listing` has the file names if the path is a folder."""
     data = b"" if names else _read_text(path)
     head, folder = names or data, bool(names)
     chosen = detect_format(head, folder) if format == "auto" else format
@@ -73,7 +74,7 @@ def _read_with_format(path: Path, format: str, named_format: Format | None, name
         return history
     except (HistoryError, UnicodeDecodeError) as error:
         if chosen not in NON_TEXT_FORMATS:
-            check_utf8(path, data)  # an old encoding is the cause of any other error
+            check_utf8(path, data)  # if the text is not UTF-8, report that as the cause instead
         if isinstance(error, HistoryError):
             raise
         raise HistoryError(f"{path} is not text (byte {error.start})", way_out="give a history file") from error

@@ -29,6 +29,7 @@ def write_history(history: History, path: Path, format: str = "") -> str:
     Raise HistoryError if the format is unknown or cannot express the history, and SetupError if the file cannot be written.
     """
     chosen = format or FORMAT_BY_SUFFIX.get(path.suffix, "")
+    # An array would lose these headers, so write JSON lines unless the user asked for an array explicitly.
     if chosen == "json" and not format and VERDICT_HEADERS & history.header.keys():
         chosen = "jsonl"
     if chosen not in WRITERS:

@@ -35,6 +35,7 @@ def format_edn_lines(ops: Sequence[Op]) -> Iterable[bytes]:
     clients = [op for op in ops if op.is_client]
     keyed = bool(clients) and all(has_named_key(op.value) and len(op.value) == 2 for op in clients)
     fs = {op.f for op in clients} if keyed else set()
+    # Histories of get, put and append on keys are written in Porcupine's layout.
     if fs and fs <= KV:
         bare = len(clients) == len(ops) and not any(op.time or op.error or op.node or op.ext for op in ops)
         return (_format_porcupine_line(op, bare) for op in ops)
@@ -61,6 +62,8 @@ def _format_with_kernel(ops: Sequence[Op], tuples: bool) -> Iterable[bytes]:
         out, ends = np.empty(2 * len(lines), np.uint8), np.empty(len(block), np.int64)
         rewrite_json_as_edn(lines, tuples, out, ends)
         written, at = out.tobytes(), 0
+        # A line that the kernel skipped has no output, so it ends where the previous one did. Insert Python's version
+        # there.
         for number in np.flatnonzero(np.diff(ends, prepend=0) == 0).tolist():
             yield written[at : ends[number]]
             yield _format_line(block[number], tuples)
@@ -75,13 +78,17 @@ def compile_kernels() -> None:
 
 
 def _format_line(op: Op, tuples: bool) -> bytes:
+    """Format one op. With `tuples`, a client's keyed value is written as Jepsen's [key value]."""
     value = f"[{format_edn(op.value['key'])} {format_edn(op.value['value'])}]" if tuples and op.is_client else _format_value(op)
     f = f", :f {_format_name(op.f)}" if op.f else ""
     return _format_map(f":index {op.index}, :time {op.time}, :type :{op.type}, :process {_format_process(op)}{f}, :value {value}", op)
 
 
 def _format_porcupine_line(op: Op, bare: bool) -> bytes:
-    """Format a line for Porcupine, whose regular expression allows only the fields that it expects."""
+    """Format a line for Porcupine, whose regular expression allows only the fields that it expects.
+
+    With `bare`, the index and time are left out.
+    """
     if not has_named_key(op.value):
         return _format_line(op, False)
     key, value = op.value["key"], op.value["value"]

@@ -38,7 +38,7 @@ EVENT_SCHEMAS: dict[str, type] = {"nodes": _Nodes, "phase": _Phase, "faults": _F
 
 
 class EventLog:
-    """Appends to events.jsonl. Listeners (the live view) see each event too."""
+    """Appends to events.jsonl. `listeners` (the live view) get each event too, and `seen` keeps all events so far."""
 
     def __init__(self, path: Path, origin_ns: int | None = None) -> None:
         self.origin_ns = time.monotonic_ns() if origin_ns is None else origin_ns
@@ -92,6 +92,7 @@ def read_events(path: Path) -> list[dict[str, Any]]:
         if event is None:
             damaged_line = damaged_line or (number if line else 0)
             continue
+        # A damaged line is reported only once a valid one follows, which shows that it was not a truncated end.
         if damaged_line:
             events.append(
                 {"time": events[-1]["time"] if events else 0, "event": "damaged", "says": f"line {damaged_line} of {path.name} is damaged"}
@@ -110,4 +111,5 @@ def _parse_event(line: bytes) -> dict[str, Any] | None:
             msgspec.convert(event, EVENT_SCHEMAS[event["event"]])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return None
+    # Counting brackets is a cheap upper bound on the depth.
     return None if line.count(b"[") + line.count(b"{") > MAX_NESTING and is_too_deep(event) else event

@@ -30,7 +30,7 @@ class Journal:
         self.index = 0
         self._encode = msgspec.json.Encoder().encode
         self._pending: list[bytes] = []
-        self._truncated_size: int | None = None  # set after a write error, from when on nothing more is written
+        self._truncated_size: int | None = None  # set by a write error; after that, nothing more is written
         self._errno = 0
         try:
             self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)

@@ -94,6 +94,7 @@ class ServiceLines:
         low, high = 0, size
         while high - low > BLOCK_BYTES:
             middle = (low + high) // 2
+            # The offset may be inside a line, so skip to the next whole one.
             file.seek(middle)
             file.readline()
             time = self._parse_time(file.readline())
@@ -110,4 +111,6 @@ class ServiceLines:
         except ValueError:
             return None
         of_day = ((hours * 60 + minutes) * 60 + seconds) * 1_000_000_000 + thousandths * 1_000_000
+        # The modulo handles midnight. Shifting by MAX_EARLY_NS gives a line from just before the start a negative time,
+        # instead of one on the next day.
         return (of_day - self._start_time_of_day + MAX_EARLY_NS) % DAY_NS - MAX_EARLY_NS

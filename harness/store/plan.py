@@ -3,7 +3,8 @@
 A run is stored with its plan, and can be replayed and checked again from it. All random choices derive from its seed. The keys are the
 option names: `--time-limit 30` is `time_limit = 30`. Secrets stay `env:NAME` and are resolved when used.
 
-A run's plan may come from anybody, so `read_plan` marks the code that it names as `Untrusted`, unless it is the user's own (trust.py).
+A run's plan may come from anybody, so `read_plan` marks the code that it names as `Untrusted`, unless it is the user's own. A plan is the
+user's own if it is in the trust record, a per-user list of the plans that the user ran (trust.py); any other is called foreign.
 """
 
 from __future__ import annotations
@@ -260,6 +261,7 @@ def _locate_option(value: Any, folders: Sequence[Path]) -> Any:
 
 
 def _locate(name: str, folders: Sequence[Path]) -> str:
+    """Make a name of the form FILE.py[:Class] or FILE.toml absolute, using the first folder that has the file."""
     if isinstance(name, Untrusted):  # it was located when it was marked
         return name
     stem, ending, class_suffix = next((parts for ending in (".py", ".toml") if (parts := name.rpartition(ending))[1]), ("", "", ""))

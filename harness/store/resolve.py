@@ -106,6 +106,7 @@ def list_supported_workloads(client: type) -> list[str]:
     for name in list_registered("workloads"):
         cls: type[Workload] = find("workloads", name)
         defaults = {key: option.default for key, option in cls.options.items()}
+        # Try the defaults, and then each switch that is off by default. List only the first variant that fits.
         variants = {"": defaults, **{f" -w {key}=true": {**defaults, key: True} for key, default in defaults.items() if default is False}}
         found += [name + option for option, options in variants.items() if _has_capability(client, cls.needs(options))][:1]
     return found

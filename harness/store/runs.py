@@ -30,6 +30,7 @@ def create_run_folder(store: Path, plan: Plan, run_id: str) -> Path:
         (folder / "logs").mkdir(parents=True)
         store_plan(plan, folder / "plan.toml")
         store_checkers(folder, plan)
+        # Create the link under a temporary name and rename it, so that `latest` is replaced atomically.
         link = store / f".{LATEST}-{run_id}"
         link.symlink_to(name)
         os.replace(link, store / LATEST)

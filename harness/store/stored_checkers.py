@@ -1,7 +1,7 @@
 """Stores the checkers that a run's target adds in checks.json, so that the run can be checked without the target's file.
 
-The target file of a CI artifact is elsewhere, and that of a foreign run must not be imported (`read_plan` marks such names). Like
-everything in a run's folder, the content of checks.json is untrusted.
+The target file of a CI artifact is elsewhere, and that of a foreign run (one that the user did not make) must not be imported (`read_plan`
+marks such names). Like everything in a run's folder, the content of checks.json is untrusted.
 """
 
 from __future__ import annotations
@@ -52,10 +52,11 @@ def load_target_checkers(folder: Path, plan: Plan, others: Sequence[CheckerSpec]
         stored = _read_checkers(folder, allow_code)
         if stored is not None:
             return stored
+        # Without checks.json, go on only if the target is untrusted or its file is missing. Any other error is passed on.
         file = split_file(plan.target)
         if not isinstance(error, UntrustedCodeError) and (file is None or Path(file[0]).is_file()):
             raise
-        # A run of an earlier release: its stored verdict names the checkers that it had.
+        # A run of an earlier release: its stored verdict names the checkers that it had. If all are among `others`, the target added none.
         recorded = _read_checker_names(folder)
         if recorded is not None and not recorded <= {spec.name for spec in others}:
             raise
@@ -113,6 +114,6 @@ def _iter_strings(value: Any) -> Iterator[str]:
 
 
 def _map_paths(spec: CheckerSpec, change: Any) -> CheckerSpec:
-    """Return the spec with `change` applied to the paths of its Python files."""
+    """Return the spec with `transform` applied to the paths of its Python files."""
     options = {name: change(value) if isinstance(value, str) and split_file(value) else value for name, value in spec.options.items()}
     return CheckerSpec(change(spec.name) if split_file(spec.name) else spec.name, options, spec.informs)

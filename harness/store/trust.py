@@ -101,6 +101,7 @@ def find_project(run: Path, store: str) -> Path | None:
     `store` is the store as the run's plan names it.
     """
     here, run = Path.cwd(), run.resolve()
+    # Inside the store, a run could bring its own project marks. So start the search above the store.
     if _is_store(run.parent, store) and here.is_relative_to(run.parent):
         here = run.parent.parent
     marked = (folder for folder in (here, *here.parents) if any(os.path.exists(folder / mark) for mark in PROJECT_MARKS))
@@ -137,6 +138,7 @@ def is_own_file(path: str, run: Path, store: str) -> bool:
 
 
 def _is_project_file(project: Path, file: Path, run: Path, store: str) -> bool:
+    """Return whether the file is in the project, belongs to the user or the project's owner, and is in no store, run or environment."""
     if not file.is_file() or not file.is_relative_to(project) or file.is_relative_to(run.resolve()):
         return False
     if file.stat().st_uid not in (os.geteuid(), project.stat().st_uid):

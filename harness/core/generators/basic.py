@@ -49,10 +49,10 @@ class CachedIterator:
     __slots__ = ("drawn", "source")
 
     def __init__(self, source: Iterable[Any]) -> None:
-        self.source, self.drawn = iter(source), list[Any]()
+        self.source, self.drawn = iter(source), list[Any]()  # `drawn` holds the elements that were read so far
 
     def element_at(self, at: int) -> Any:
-        """Return element `at`, reading it from the iterator if it is the next one. Raise IndexError after the last."""
+        """Return the element at `index`, reading it from the iterator if it is the next one. Raise IndexError after the last."""
         if at == len(self.drawn):
             try:
                 self.drawn.append(next(self.source))
@@ -62,7 +62,10 @@ class CachedIterator:
 
 
 class Chain(Generator):
-    """Runs a sequence of generators in turn, each until it is exhausted. Updates go to the current one only."""
+    """Runs a sequence of generators in turn, each until it is exhausted. Updates go to the current one only.
+
+    `current` is the running generator. `element(i)` returns the i-th of the sequence, and `at` is the index of the next one.
+    """
 
     __slots__ = ("at", "current", "element")
 

@@ -1,7 +1,8 @@
 """Generators that limit and pace another: by count, time, rate or a stop condition.
 
-Rates and limits apply to all threads together. PENDING changes no counter. An op whose time is in the future is requested again later, and
-its successor is discarded until the op is actually taken.
+The wrapped generator is called the child; core.py defines PENDING and successors. Rates and limits apply to all threads together. PENDING
+changes no counter. An op whose time is in the future is requested again later, and its successor is discarded until the op is actually
+taken.
 """
 
 from __future__ import annotations
@@ -85,7 +86,10 @@ def time_limit(seconds: float, child: Any) -> Generator:
 
 
 class ProcessLimit(Generator):
-    """Ends once its threads have run more than n processes in total, whether or not they got an op. So all threads stop at once."""
+    """Ends once its threads have run more than n processes in total, whether or not they got an op. So all threads stop at once.
+
+    `seen` holds the processes so far.
+    """
 
     __slots__ = ("child", "n", "seen")
 
@@ -110,7 +114,10 @@ def process_limit(n: int, child: Any) -> Generator:
 
 
 class Stagger(Generator):
-    """Paces ops over all threads: each is due a uniformly random [0, 2 dt) after the previous. A late one is sent at once."""
+    """Paces ops over all threads: each is due a uniformly random [0, 2 dt) after the previous. A late one is sent at once.
+
+    `dt` is in ns. `due` is the earliest time of the next op; None before the first.
+    """
 
     __slots__ = ("child", "dt", "due", "seed")
 
@@ -141,7 +148,10 @@ def stagger(seconds: float, child: Any, seed: int = 0) -> Generator:
 
 
 class Delay(Generator):
-    """Keeps ops at least dt apart. It does not catch up after a late one."""
+    """Keeps ops at least dt apart. It does not catch up after a late one.
+
+    `dt` is in ns, and `due` is the earliest time of the next op.
+    """
 
     __slots__ = ("child", "dt", "due")
 
@@ -178,7 +188,7 @@ def log(message: str) -> Generator:
 
 
 class Until(Generator):
-    """Yields the child's ops until one of them completes ok. `mine` holds the processes that run one."""
+    """Yields the child's ops until one of them completes ok. `mine` holds the processes that are running one of these ops."""
 
     __slots__ = ("child", "done", "mine")
 
@@ -267,7 +277,10 @@ def filter_ops(passes: Callable[[Op], bool], child: Any) -> Generator:
 
 
 class CycleTimes(Generator):
-    """Gives each child a time window in turn; children keep their state. Ends when the current child is exhausted."""
+    """Gives each child a time window in turn; children keep their state. Ends when the current child is exhausted.
+
+    `spans` are the lengths of the windows in ns. `start` is the time at which the first op was requested.
+    """
 
     __slots__ = ("children", "spans", "start")
 
@@ -277,7 +290,7 @@ class CycleTimes(Generator):
     def op(self, ctx: Context) -> Answer:
         start = self.start if self.start is not None else ctx.time
         total = sum(self.spans)
-        # Find the current window: `i` is its child, and `opens` its start time.
+        # Find the current window: `i` is its child, and `window_start` its start time.
         into = (ctx.time - start) % total
         opens = ctx.time - into
         i = 0

@@ -27,6 +27,8 @@ class _Pace(NamedTuple):
 
 
 class _Bursts(Generator):
+    """Paces its child. `n` counts the ops so far, and `due` is the earliest time of the next one."""
+
     __slots__ = ("child", "due", "n", "pace")
 
     def __init__(self, pace: _Pace, child: Generator, n: int = 0, due: int = 0) -> None:
@@ -43,7 +45,8 @@ class _Bursts(Generator):
         if following is None:
             return op, None
         burst, cycle, max_gap_ns, seed = self.pace
-        # Each cycle opens with `burst` single operations, so that the clients have connected before the first burst.
+        # Each cycle opens with `burst` single operations, so that the clients have connected before the first burst. The next `burst`
+        # operations have no gaps between them.
         gap = 0 if burst <= self.n % cycle < 2 * burst - 1 else mix64(seed + self.n) % max_gap_ns
         return op, _Bursts(self.pace, following, self.n + 1, op.time + gap)
 

@@ -17,7 +17,7 @@ from splitbrain.harness.core.op import Op
 
 
 class Candidate:
-    """A child's op in a comparison. `tag` is the caller's note of which child it came from."""
+    """A child's op in a comparison. `tag` tells the caller which child it came from; `weight` and `seed` break ties."""
 
     __slots__ = ("op", "seed", "tag", "weight")
 
@@ -46,6 +46,8 @@ class AnyOf(Generator):
     """Asks all children, takes the soonest op, and advances only that child. Updates go to all.
 
     It ends when all children have ended, or with `shortest` when one has.
+
+    `turn` counts the ops so far, and seeds the tie-breaking.
     """
 
     __slots__ = ("children", "shortest", "turn")
@@ -65,6 +67,7 @@ class AnyOf(Generator):
         if best.op is PENDING:
             return PENDING, self
         i, following = best.tag
+        # Keep the ended child as an exhausted generator, so that the next call ends the whole.
         if following is None and self.shortest:
             following = lift(None)
         rest = (following,) if following is not None else ()
@@ -113,6 +116,7 @@ class Mix(Generator):
         n = len(self.children)
         if n == 0:
             return []
+        # Sample a point in the total weight, and find the child whose share contains it.
         at = mix64(self.seed) % sum(self.weights)
         first = 0
         while at >= self.weights[first]:
@@ -121,7 +125,7 @@ class Mix(Generator):
         return [(first + k) % n for k in range(n)]
 
     def _successor(self, ended: set[int], taken: int, following: Generator | None) -> Generator:
-        """Return the successor: child `taken` is replaced by `following`, and exhausted children are removed."""
+        """Return the next Mix: child `chosen` is replaced by `successor`, and exhausted children are removed."""
         if not ended and following is not None:
             children = (*self.children[:taken], following, *self.children[taken + 1 :])
             return Mix(children, self.weights, self.seed + 1)
@@ -150,7 +154,10 @@ def weighted(*pairs: tuple[int, Any], seed: int = 0) -> Generator:
 
 
 class FlipFlop(Generator):
-    """Takes one op from each child in turn: a, b, a, b, ... Ends when the child whose turn it is is exhausted."""
+    """Takes one op from each child in turn: a, b, a, b, ... Ends when the child whose turn it is is exhausted.
+
+    `due` is the index of that child.
+    """
 
     __slots__ = ("children", "due")
 

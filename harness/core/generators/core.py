@@ -6,7 +6,8 @@ value.
 
 The caller must pass completions to `update` before it asks for new ops, and must ask again later if an op's time is in the future.
 
-Times are in ns since the start of the run. Threads are ints for clients, and "nemesis" or "nemesis:<line>" for faults.
+Times are in ns since the start of the run. Threads are ints for clients, and "nemesis" or "nemesis:<line>" for faults, where <line> names a
+line of the fault schedule. A thread runs one process at a time; a client's process is replaced after an `info`.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ class Context:
 
     `free` is in fair order: the thread that has been free for longest comes first. `idled` counts changes of `free` without an `update` (a
     sleep or log op began or ended): a generator that caches answers must drop them when it changes.
+
+    `clients` is the number of client threads in the whole run.
     """
 
     __slots__ = ("_all", "_free", "clients", "idled", "process_of", "threads", "time")
@@ -50,7 +53,7 @@ class Context:
         idled: int = 0,
     ) -> None:
         self.time, self.threads, self.process_of, self.clients, self.idled = time, threads, process_of, clients, idled
-        self._all = free
+        self._all = free  # the free threads before `only` restricted them
         self._free: tuple[Thread, ...] | None = free
 
     @property

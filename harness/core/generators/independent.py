@@ -27,7 +27,11 @@ def _unwrap_key(event: Op) -> Op:
 
 
 class Sequential(Generator):
-    """Runs one key after the other on all threads."""
+    """Runs one key after the other on all threads.
+
+    `key_of(n)` returns the n-th key, and `of_key(key)` its generator. `n` counts the keys used so far; `key` and `child` are the current
+    key and its generator.
+    """
 
     __slots__ = ("child", "key", "key_of", "n", "of_key")
 
@@ -70,8 +74,11 @@ class Group:
 
 
 class Concurrent(Generator):
-    """n threads per key. Children's answers are cached until the next event of their group, since asking all groups for each op is
-    expensive."""
+    """Runs several keys at once, each on a group of `per_key` threads.
+
+    `key_of`, `of_key` and `n` are as in Sequential. `of_thread` maps a thread to the index of its group, and `turn` counts the ops so far,
+    to seed the tie-breaking. Each group's answer is cached until its next event, since asking all groups for each op is expensive.
+    """
 
     __slots__ = ("groups", "key_of", "n", "of_key", "of_thread", "per_key", "turn")
 
@@ -105,8 +112,8 @@ class Concurrent(Generator):
         if not self.groups:
             self._create_groups(ctx)
         n, taken, ties = self.n, -1, 0
-        groups: list[Group] | None = None
-        best: Any = None  # the soonest rule of choose.py, inlined, since this loop dominates the cost of keyed loads
+        groups: list[Group] | None = None  # a copy of self.groups, made when the first group changes
+        best: Any = None  # the earliest op; `pick_soonest` is inlined, since this loop dominates the cost of keyed loads
         for i, group in enumerate(self.groups):
             if group.child is None:
                 continue
@@ -130,6 +137,7 @@ class Concurrent(Generator):
         if best is None:
             busy = any(group.child is not None for group in current_groups)
             return (PENDING, self._with(current_groups, n, 0)) if busy else (None, None)
+        # Advance only the winning group, which drops its cached answer. The others keep theirs.
         group = current_groups[taken]
         assert group.answer is not None
         following = group.answer[1]
@@ -153,6 +161,7 @@ class Concurrent(Generator):
             op, following = child.op(own)
             if op is not None:
                 answer = (op, following)
+                # Do not cache PENDING while a thread is free: the answer may then change without any event in this group.
                 return answer, Group(group.threads, key, child, None if op is PENDING and own.free else answer, ctx.idled), n
             key = self.key_of(n)
             if key is None:

@@ -73,6 +73,7 @@ def simulate(
     started = 0
     while True:
         op, following = current.op(ctx) if started < limit else (None, None)
+        # Start the op if it is due no later than the next completion.
         if op is not None and op is not PENDING and (not in_flight or op.time <= in_flight[0][0]):
             started += 1
             current = _start_op(op, following, ctx, history, complete, in_flight, started)
@@ -82,6 +83,7 @@ def simulate(
             return history
         if op is PENDING and following is not None:
             current = following
+        # Otherwise discard it, advance to the next completion or fact, and ask again.
         time, _, done, thread = heapq.heappop(in_flight)
         ctx.time = max(ctx.time, time)
         if thread == FACT:
@@ -94,6 +96,7 @@ def simulate(
         done.index = len(history)
         history.append(done)
         current = current.update(ctx, done)
+        # The op may still take effect, so its process is retired and the thread gets a new one.
         if done.type == INFO and isinstance(done.process, int):
             process_of[thread] = done.process + clients
 

@@ -16,7 +16,10 @@ from splitbrain.harness.core.op import NEMESIS, Op
 
 
 class OnThreads(Generator):
-    """Restricts the child to the threads that satisfy `passes`. `threads` caches that subset of the thread set `seen`."""
+    """Restricts the child to the threads that satisfy `passes`.
+
+    `seen` is the last context's thread set, and `threads` caches those of its threads that pass.
+    """
 
     __slots__ = ("child", "passes", "seen", "threads")
 
@@ -66,7 +69,10 @@ def nemesis(child: Any, thread: str = "") -> Generator:
 
 
 class EachThread(Generator):
-    """Runs an independent copy for each thread, which sees only that thread. Ends when all copies have, and no thread is busy."""
+    """Runs an independent copy for each thread, which sees only that thread. Ends when all copies have, and no thread is busy.
+
+    `copies` maps a thread to the state of its copy: None if that is exhausted. A thread without an entry starts from `original`.
+    """
 
     __slots__ = ("copies", "original")
 
@@ -150,7 +156,8 @@ def phases(*children: Any) -> Generator:
 class Reserve(Generator):
     """Gives the first n threads to the first child, the next m to the second, and so on; the last child gets the rest.
 
-    The soonest op wins, with ties weighted by the number of threads. `sets` caches the split of the thread set `seen`.
+    The soonest op wins, with ties weighted by the number of threads. `seen` is the last context's thread set, and `sets` caches its split.
+    `turn` counts the ops so far, and seeds the tie-breaking.
     """
 
     __slots__ = ("children", "counts", "seen", "sets", "turn")

@@ -1,7 +1,9 @@
 """The cluster protocol: a cluster starts nodes, connects to them, injects faults through its fault backend, and cleans up.
 
 Local namespaces, Docker and ssh hosts all have this interface, so targets, faults and runs do not depend on where nodes run. A cluster
-builds and starts nodes from the target's `Recipe` and `Service`, and uses the fault agent for faults.
+builds and starts nodes from the target's `Recipe` and `Service`, and injects faults through the fault agent, a helper process next to the
+nodes. The controller is the machine on which Splitbrain runs. An attached cluster consists of existing containers that Splitbrain did not
+start. In relay mode, traffic between nodes passes through a relay of the cluster, which blocks and degrades links in place of the agent.
 """
 
 from __future__ import annotations

@@ -88,7 +88,7 @@ class DeclaredConditions(msgspec.Struct):
     faults         kind of fault -> what it is meant to provoke
     elections      whether a failover is possible: the system has elections and several nodes
     failover_hint  how to leave time for a failover, if the schedule has none
-    sockets        False for nodes that exchange messages through the harness: their command has no --healthy and no fault `clients`
+    sockets        False for nodes that exchange messages through the harness: hints must then not suggest --healthy or the fault `clients`
     """
 
     workload: list[WorkloadCondition] | None = None

@@ -74,7 +74,7 @@ class View(NamedTuple):
     linkless      nodes whose links cannot be broken; for link faults, size selectors count them only if there are no others
     apart         nodes that size selectors skip, so they can only be selected by name
     cluster       the cluster that the nodes run on
-    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors count these after all
+    backends      returns the nodes in `apart` that client-facing nodes connect to; size selectors do not skip these
     """
 
     nodes: Sequence[str]

@@ -1,7 +1,8 @@
 """The fault backend (`FaultPlane`): the protocol between faults and clusters.
 
-A fault decides what to break; how to break it depends on the cluster. Every cluster implements this protocol or says why it cannot. A fault
-agent near the nodes holds a lease for each effect, and undoes everything if the harness's heartbeats stop.
+A fault decides what to break; how to break it depends on the cluster. Every cluster implements this protocol or says why it cannot. An
+effect is one kind of change, such as blocked links or a paused process. The fault agent, a helper process near the nodes, keeps an effect
+only as long as the harness's heartbeats arrive (a lease), and undoes everything if they stop.
 
 Each effect belongs to a fault id, the argument `token`. It can be any text; the schedule uses the index of the nemesis op's invocation.
 Effects of several ids may overlap on one link or process, and last until the last of them is undone.
@@ -19,7 +20,7 @@ import msgspec
 
 Evidence = dict[str, Any]
 Pair = tuple[str, str]  # (source, destination): the destination no longer receives what the source sends
-LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # by their part before a colon; they do not need a running node
+LINK_EFFECTS = ("links", "shape", "reset", "flap", "dns")  # effect names up to any colon; these need no running node
 
 
 class Mechanism(msgspec.Struct):

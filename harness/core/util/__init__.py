@@ -1,1 +1,1 @@
-"""Small helpers with no knowledge of runs or histories: masking, text, timeouts, child processes."""
+"""Small helpers: text, time limits, memory, child processes and calls to users' code."""

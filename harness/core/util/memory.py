@@ -25,6 +25,7 @@ SESSION_FACTOR = 55.0  # short text, in which each micro-op becomes objects
 VIRTUAL_FACTOR, BASE_VIRTUAL_MEMORY = 8.0, 420 * MB  # including reserved but unused memory, which counts against `ulimit`
 MAX_UNCHECKED_BYTES, HEAD_BYTES = 8 * MB, 1 << 16
 MIN_FREE_BYTES = 48 * MB  # with less free memory a checker is stopped, before the OOM killer ends other processes
+# Recognises the kind of a history (a key of ARRAY_FACTORS) from its beginning. The first match wins.
 _KINDS = {
     "sessions": re.compile(rb"\s*(?:[-=]+\s+)*[rw][( ]"),
     "lists": re.compile(rb'.*?(?:\["append"|\[:append)', re.S),
@@ -79,6 +80,7 @@ def _iter_cgroup_limits(proc: Path, groups: Path) -> Iterator[FreeMemory]:
         return
     for line in lines:
         number, controllers, path = line.split(":", 2)
+        # Hierarchy 0 is cgroup v2. In v1, the memory controller has a hierarchy of its own.
         if number == "0":
             roots, names = [groups, groups / "unified"], ("memory.max", "memory.current", "inactive_file", "active_file")
         elif "memory" in controllers.split(","):
@@ -140,10 +142,11 @@ def check_fits_as_arrays(path: Path, size: int, head: bytes, copies: int = 1) ->
 
 
 def check_fits(path: Path, size: int, times: float, head: bytes, held: float = 0.0) -> None:
-    """Raise HistoryError unless `times` * `size` bytes fit into memory, of which `held` * `size` are already allocated."""
+    """Raise HistoryError unless `factor` * `size` bytes fit into memory, of which `held` * `size` are already allocated."""
     available = measure_free_memory()
     times, base = (max(times, VIRTUAL_FACTOR), BASE_VIRTUAL_MEMORY) if available.virtual else (times, BASE_MEMORY)
     need = round(size * times) + base
+    # What is already allocated is part of the need but no longer free, so add it back.
     taken = size * held + (base if held else 0)
     left = available.size + taken
     if need > left:

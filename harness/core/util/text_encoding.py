@@ -34,6 +34,7 @@ def normalize_text(path: Path, data: bytes) -> bytes:
         return data
     if data.endswith(b"\0"):
         data = data.rstrip(b"\0")  # zeros that a crash may leave at the end of a file
+    # The first line end decides the convention: CRLF, or bare CR if there is no newline at all.
     at = data.find(b"\n")
     if at > 0 and data[at - 1] == ord("\r"):
         data = data.replace(b"\r\n", b"\n")

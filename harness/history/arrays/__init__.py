@@ -1,1 +1,13 @@
-"""Reads large histories directly into NumPy arrays, with compiled kernels."""
+"""Reads large histories directly into NumPy arrays, with kernels (functions compiled by numba).
+
+The modules of this package share these terms:
+
+    columns         parallel arrays, one for each field of an op
+    general reader  the pure-Python reader of a file format. It is slow, but accepts every valid file and reports errors
+    unusual         outside the narrow grammar of a kernel. One unusual line sends the whole file to the general reader
+    piece           a range of whole lines of the file, which one thread parses (pieces.py)
+    intern          to give each distinct string a number, counting from 0, so that arrays can hold it (scan.py)
+    micro-op        one read or write inside a transaction; `mop` in names
+
+Start with scan.py, which sets the conventions of the parsing kernels, and then columns.py.
+"""

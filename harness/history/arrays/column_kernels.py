@@ -5,9 +5,11 @@ and `_parse_lines` copies that to the columns. Keys and op names are interned: e
 
     {"process":3,"type":"ok","f":"read","value":{"key":"a","value":5}}
 
-gives kind 1, process 3, value 5, and the numbers of `read` and `"a"`. `d` and `at` follow the conventions in scan.py.
+gives kind 1, process 3, value 5, and the numbers of `read` and `"a"`. `buf` is the file's bytes and `pos` a position in them (see scan.py).
+The flag `edn` says that the text is EDN instead of JSON.
 
-Invariant: every line that is accepted means the same to the general reader. The grammar is therefore narrow:
+Invariant: every line that is accepted means the same to the general reader (the format's pure-Python reader). The grammar is therefore
+narrow, and a line outside it is called unusual:
 
     line    a map with process, type, f and value, in any order, and optionally index, time, key, error, node, ext and other fields
     value   A, {"key":K,"value":A} or the pair [I,A]; the same shape in all lines
@@ -94,12 +96,13 @@ def _parse_word(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _equals(d, begin, end, text):  # type: ignore[no-untyped-def]
+    """Return whether buf[begin:end] equals `literal`."""
     return end - begin == len(text) and literal_at(d, begin, text) == end
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_type(d, begin, end):  # type: ignore[no-untyped-def]
-    """Return the code of the type d[begin:end]: 0 invoke, 1 ok, 2 fail, 3 info, or -1 for any other."""
+    """Return the code of the type buf[begin:end]: 0 invoke, 1 ok, 2 fail, 3 info, or -1 for any other."""
     if _equals(d, begin, end, _INVOKE):
         return 0
     if _equals(d, begin, end, _OK):
@@ -111,9 +114,9 @@ def _parse_type(d, begin, end):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _intern_op_name(d, begin, end, fs, count):  # type: ignore[no-untyped-def]
-    """Return the number of the op name d[begin:end], or -1 if there are too many. A new name is stored and gets the number `count`.
+    """Return the number of the op name buf[begin:end], or -1 if there are too many names.
 
-    fs[i] holds the start and end in `d` of name i.
+    op_names[i] holds the start and end in `buf` of name i, and `count` names are known. A new name is stored under the number `count`.
     """
     for known in range(count):
         if fs[known, 1] - fs[known, 0] == end - begin:
@@ -132,7 +135,10 @@ def _intern_op_name(d, begin, end, fs, count):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_atom(d, at, edn):  # type: ignore[no-untyped-def]
-    """Parse null, true, false or an integer. Return (the position after it or -1, the integer, whether it is null, result)."""
+    """Parse null, true, false or an integer.
+
+    Return (the position after it or -1, the integer, whether it is null, the result code: IS_TRUE, IS_FALSE or else NO_RESULT).
+    """
     if at < 0 or at >= len(d):
         return -1, 0, False, 0
     if ZERO <= d[at] <= NINE or d[at] == MINUS:
@@ -149,9 +155,10 @@ def _parse_atom(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_atom_or_pair(d, at, edn):  # type: ignore[no-untyped-def]
-    """Parse A or the pair [I,A]. Return (the position after it or -1, the integer, whether it is null, result, second_at).
+    """Parse A or the pair [I,A] of the module's grammar.
 
-    For a pair, the integer is I and `second_at` is the position of its A. Otherwise `second_at` is 0; [I,true] and [I,false] are not pairs.
+    Return what `_parse_atom` does, followed by `second_pos`. For a pair, the integer is I and `second_pos` is the position of its A.
+    Otherwise `second_pos` is 0. [I,true] and [I,false] are not pairs, but a value with a result code.
     """
     if at < 0 or at >= len(d) or d[at] != OPEN:
         past, number, null, result = _parse_atom(d, at, edn)
@@ -169,7 +176,7 @@ def _parse_atom_or_pair(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _member_value_at(d, at, name):  # type: ignore[no-untyped-def]
-    """Return the position of the value if the object member `name` is at `at`, else -1."""
+    """Return the position of the value if the object member `name` is at `pos`, else -1."""
     return skip_spaces(d, byte_at(d, skip_spaces(d, literal_at(d, skip_spaces(d, at), name)), COLON))
 
 
@@ -181,14 +188,16 @@ def _key_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_value(d, at, edn):  # type: ignore[no-untyped-def]
-    """Parse a value. Return (the position after it or -1, the key's start, the key's end, the integer, null, result, 1 if a pair).
+    """Parse an op's value, in any of its three shapes.
 
-    Without a key, its start equals its end.
+    Return (the position after it or -1, the key's start, the key's end, the integer, whether it is null, the result code, 1 if it is a
+    pair). Without a key, the key's start equals its end.
     """
     unusual = (-1, 0, 0, 0, False, 0, 0)
     if at >= len(d):
         return unusual
     begin = end = at
+    # For {"key":K,"value":A}, note where K is and move on to A.
     keyed = d[at] == BRACE and not edn
     if keyed:
         begin = _member_value_at(d, at + 1, _KEY)
@@ -198,9 +207,11 @@ def _parse_value(d, at, edn):  # type: ignore[no-untyped-def]
     if past < 0:
         return unusual
     if keyed:
+        # The object must close here, and its value must not be a pair, which would be a second key.
         return (-1 if second_at > 0 else byte_at(d, skip_spaces(d, past), BRACE_END)), begin, end, number, null, result, 0
     if second_at == 0:
         return past, at, at, number, null, result, 0
+    # A pair [I,A]: I is stored as the key, and A as the value.
     _, number, null, _ = _parse_atom(d, second_at, edn)
     begin = at + 1 if edn else skip_spaces(d, at + 1)
     return past, begin, integer_at(d, begin)[0], number, null, NO_RESULT, 1
@@ -229,19 +240,23 @@ def _grow_key_table(d, table, starts, ends, keys):  # type: ignore[no-untyped-de
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
-    """Parse one line into `row`, and its time into clock[0]. Return (the position after it, the bit set of its fields), or (-1, 0).
+    """Parse one line into `parsed`, and its time into line_time[0].
 
-    row[0]    index          row[3:5]  start and end of f        row[9]      result
-    row[1]    process        row[5:7]  start and end of the key  row[10]     1 if the value is a pair
-    row[2]    type           row[7:9]  value, null               row[11:13]  start (0: none) and end of the error
+    Return (the position after the line, the bit set of its fields), or (-1, 0) if it is unusual. The entries of `parsed` are:
+
+        0  index      3, 4  start and end of f           9       result code
+        1  process    5, 6  start and end of the key     10      1 if the value is a pair
+        2  type       7, 8  value, whether it is null    11, 12  start (0: none) and end of the error
     """
     seen = others = 0
+    # The scratch array is reused, so clear the key and the error of the previous line.
     row[5] = row[6] = row[11] = 0
     opened = opening_end(d, at, edn)
-    # At the top of the loop, `at` is the byte before a field: the opening brace or the separator.
+    # At the top of the loop, `pos` is at the byte before a field: the opening brace or the separator.
     at = opened - 1
     while at >= 0:
         at, code = field_at(d, at + 1, edn)
+        # A known field may occur only once. All unknown fields share the bit OTHER, so that one may repeat.
         if at < 0 or (seen & (1 << code) and code != OTHER):
             return -1, 0
         seen |= 1 << code
@@ -279,6 +294,7 @@ def _parse_line(d, at, edn, row, clock):  # type: ignore[no-untyped-def]
                 row[11], row[12] = begin, at
         else:
             return -1, 0
+        # After the field's value, either the map closes or a separator follows.
         at = at if edn else skip_spaces(d, at)
         if byte_at(d, at, BRACE_END) >= 0:
             return closing_end(d, at, edn, opened, others), seen
@@ -296,6 +312,7 @@ def _parse_lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, coun
         past, seen = _parse_line(d, line[i], edn, row, clock)
         fields = counts[FIELDS]
         if past < 0:
+            # The line is outside the grammar. If it may be the nemesis's, mark it with process -1 for the caller to decode.
             past = nemesis_line_end(d, line[i])
             if past < 0:
                 return -1
@@ -338,15 +355,17 @@ def _parse_lines(d, i, edn, base, rows, line, errors, fs, time, row, clock, coun
 
 @njit(cache=True, nogil=True)
 def parse_object_lines(d, edn, base, rows, line, errors, fs, time, counts):  # type: ignore[no-untyped-def]
-    """Parse one piece into the columns. Return (whether all lines are in the grammar, starts and ends in `d` of the distinct keys).
+    """Parse one piece (a range of lines) into the columns.
 
-    base    the position in the history of the piece's first line
-    rows    the piece's slices of the columns kind, f, process, key, value, null and result
-    line    the start of each line in `d`; the caller sets the first
-    errors  gets (position, start, end) of each error
-    fs      gets the start and end of each distinct op name
-    time    gets the times, unless it is empty
-    counts  zeros; gets the totals at KEYS, FS, ERRORS, SHAPES and FIELDS
+    Return (whether all lines are in the grammar, the starts in `buf` of the distinct keys, their ends).
+
+    first_position  the position in the history of the piece's first line
+    columns         the piece's slices of the columns kind, f, process, key, value, null and result (see `Columns`)
+    line_start      gets the start of each line in `buf`; the caller sets the first
+    errors          gets (position in the history, start, end) of each error
+    op_names        gets the start and end of each distinct op name
+    time            gets the times, unless it is empty
+    counts          zeros; gets the totals at KEYS, FS (op names) and ERRORS, and the bit sets at SHAPES and FIELDS
     """
     table = np.full(2048, -1, np.int64)
     starts, ends = np.empty(1024, np.int64), np.empty(1024, np.int64)
@@ -364,13 +383,14 @@ def parse_object_lines(d, edn, base, rows, line, errors, fs, time, counts):  # t
 def pair_rows(kind, process, key, open_, partner):  # type: ignore[no-untyped-def]
     """Pair invocations with completions: set partner[i] to the row of the other one, or -1 for an op pending at the end.
 
-    open_[p] is the pending invocation of process p, and must be -1 at first. Return the number of invocations, or -1 if a process has two
-    pending ops, completes one that it did not invoke, or completes it on another key.
+    pending_row[p] is the row of process p's pending invocation, and must be -1 at first. Return the number of invocations, or -1 if a
+    process has two pending ops, completes one that it did not invoke, or completes it on another key.
     """
     count = 0
     for i in range(len(kind)):
         p = process[i]
         partner[i] = -1
+        # Kind 0 is an invocation; every other kind completes the pending one.
         if kind[i] == 0:
             if open_[p] >= 0:
                 return -1

@@ -13,7 +13,7 @@ A *position* counts all lines of the history; a *row* counts only the clients' l
 
     position  line                                       row  kind  f  process  key  value  null
     0         process 3 invokes write {key: a, value: 5} 0    0     0  3        0    5      False
-    1         the nemesis starts a partition             (in `odd`, under position 1)
+    1         the nemesis starts a partition             (kept apart in `Columns.odd`, under position 1)
     2         process 3 completes it ok                  1    1     0  3        0    5      False
     3         process 4 invokes read {key: b}            2    0     1  4        1    0      True
 """
@@ -52,8 +52,10 @@ if TYPE_CHECKING:
 _DECODER = msgspec.json.Decoder(Op)
 MIN_COLUMN_BYTES = 1_800_000  # bytes; for smaller files the general reader is faster than loading the kernels
 TYPES = ("invoke", "ok", "fail", "info")
-STRING, NULL = 1 << 61, -(1 << 62)  # values in transactions: an integer as is, a string as STRING + its number, or NULL
+STRING, NULL = 1 << 61, -(1 << 62)  # codes for values in transactions (txn_columns.py): string n is STRING + n; null is NULL
+# Matches if the line has a field named index.
 HAS_INDEX = re.compile(rb"""[^\n]{0,4000}?["':]index\b""")
+# Matches a value that is a list of micro-ops, in JSON or EDN.
 TXN_PATTERN = re.compile(rb""""value" *: *\[ *\[ *"(?:append|r|w)" *,|:value \[\[:(?:append|r|w) """)
 
 
@@ -119,8 +121,8 @@ class Columns(NamedTuple):
         import numpy as np
 
         odd = np.fromiter(self.odd, np.int64)
-        # Rows to positions: the j-th nemesis line has odd[j] - j rows before it, so this counts the nemesis lines that
-        # precede each row.
+        # Rows to positions: the j-th nemesis line has nemesis_positions[j] - j rows before it. Searching these counts gives the number of
+        # nemesis lines that precede each row.
         positions = numbers + np.searchsorted(odd - np.arange(len(odd)), numbers, side="right")
         lines = [self.data[begin:end] for begin, end in zip(self.line[positions].tolist(), self.line[positions + 1].tolist(), strict=True)]
         if self.plain and not self.edn:
@@ -131,6 +133,7 @@ class Columns(NamedTuple):
         """Return the rows of the client ops at these positions."""
         import numpy as np
 
+        # A row is its position minus the number of nemesis lines before it.
         rows: NDArray[np.int64] = np.asarray(places, np.int64) - np.searchsorted(np.fromiter(self.odd, np.int64), places)
         return rows
 
@@ -187,7 +190,10 @@ class Decodable(Protocol):
 
 
 class LazyOps(Sequence[Op]):
-    """The ops of a history with columns. Indexing and slicing decode only those ops; iterating reads and caches all of them."""
+    """The ops of a history with columns. Indexing and slicing decode only those ops; iterating reads and caches all of them.
+
+    `read` returns all ops, by running the general reader. Its result is cached in `all`.
+    """
 
     def __init__(self, columns: Decodable, read: Callable[[], Sequence[Op]]) -> None:
         self.columns, self.read = columns, read
@@ -238,9 +244,10 @@ def allocate_times(data: Any, begin: int, count: int) -> NDArray[np.float64]:
 
 
 def detect_clock(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64], time: NDArray[np.float64]) -> str | None:
-    """Return how the lines give order and time (OURS, NANOSECONDS or SECONDS), or None if the general reader must decide.
+    """Return the file's clock (how its lines give order and time), or None if the general reader must decide.
 
-    `fields` is the bit set of the fields in all lines (field_kernels.py).
+    OURS means an index and integer nanoseconds, as Splitbrain writes them. Otherwise the clock is SECONDS if some time has a fraction, and
+    NANOSECONDS if none has. `fields` is the bit set of the fields in all lines (field_kernels.py).
     """
     import numpy as np
 
@@ -250,10 +257,13 @@ def detect_clock(fields: int, kind: NDArray[np.int8], process: NDArray[np.int64]
     # `& 3` tests both FLOAT_TIME and the next bit, FRACTION.
     if whole and fields >> FLOAT_TIME & 3:
         return None  # integer and decimal times are mixed
+    # Without indexes, only the times can show that the lines are out of real-time order, so check that they agree with
+    # it.
     if timed and not fields >> INDEX & 1:
         if len(time) < len(kind):
             return None  # the times were not kept: "index" in the first line was part of a value
         max_process = int(process.max(initial=0)) + 1
+        # `is_reversed` needs tables indexed by process, which sparse process numbers would make too large.
         if max_process > 4 * len(kind) + 1024 or is_reversed(
             kind, process, time, np.full(max_process, -1, np.int64), np.empty(max_process, np.int64)
         ):
@@ -289,6 +299,7 @@ def decode_nemesis_lines(
         if isinstance(raw.time, int | float):
             if not abs(raw.time) < 1e18:
                 return None
+            # Record the form of this time, as the kernel does for the clients' lines.
             fields |= 1 << (WHOLE_TIME if isinstance(raw.time, int) else FRACTION if raw.time % 1 else FLOAT_TIME)
             if len(time):  # their times must fit the order of the lines, too
                 time[at], numbered[at] = raw.time, numbers.setdefault(raw.process, first + len(numbers))
@@ -340,6 +351,7 @@ def read_columns(data: bytes, begin: int, end: int | None = None, *, ours: bool 
         here = slice(first_lines[number], first_lines[number + 1])
         errors, names = np.empty((here.stop - here.start, 3), np.int64), np.zeros((MAX_OP_NAMES, 2), np.int64)
         rows, counts = tuple(column[here] for column in (kind, f, process, key, value, null, result)), np.zeros(FIELDS + 1, np.int64)
+        # The text ends with the piece but begins with the file, so that byte positions mean the same in all pieces.
         text, lines = np.frombuffer(data, np.uint8)[: bounds[number + 1]], line[here.start : here.stop + 1]
         in_grammar, *texts = parse_object_lines(text, edn, here.start, rows, lines, errors, names, time[here], counts)
         f_names = [data[a:b].decode() for a, b in names[: counts[FS]].tolist()]
@@ -381,6 +393,8 @@ def _renumber(data: bytes, found: Sequence[_Piece], key: NDArray[np.int64], f: N
 
     from splitbrain.harness.history.arrays.scan import merge_interned_texts
 
+    # The first piece keeps its numbers. Each later piece appends its new names and keys, and its rows are then
+    # translated.
     f_names, texts = list(found[0].fs), found[0].keys
     for one in found[1:]:
         f_names += [name for name in one.fs if name not in f_names]

@@ -1,8 +1,8 @@
 """Reads a large EDN file with one operation per line into objects, whatever their values.
 
 This serves histories that cannot be read as arrays, and conversions, which need every op as an object. Most lines are translated to JSON by
-a kernel and decoded by msgspec; the rest are parsed one by one. That is sound because each line must be one complete value. Any other file
-is left to the full parser, which also reports the errors.
+a kernel and decoded by msgspec; the rest are parsed one by one. Lines can be treated separately because each must be one complete value.
+Any other file is left to the full parser, which also reports the errors.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ def read_edn_lines(data: bytes) -> list[RawOp] | None:
             if line := data[begin:end].strip():
                 (fields,) = parse_edn_values(line if line.endswith(b"}") else b"")  # a trailing `#_` would discard the next line
                 raws.append(to_raw_op(fields))
+        # The first line shows whether the field names have their standard spelling, which the JSON decoder requires.
         (first,) = parse_edn_values(data[: data.find(b"\n") + 1 or None])
     except (EdnError, ValueError, msgspec.MsgspecError, RecursionError):
         return None

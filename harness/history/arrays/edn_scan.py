@@ -6,7 +6,7 @@ value is validated and skipped. For example, at `{:cause [1 "x"]}, :f ...` the k
 Invariant: this accepts less than edn.py does, never more. It rejects comments, characters and metadata. Map keys must be keywords, plain
 strings or integers, and no two may have the same letters, since they would be the same JSON key.
 
-`d` and `at` follow the conventions in scan.py.
+A form is a collection or a tagged value. `buf` is the file's bytes and `pos` a position in them (see scan.py).
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from splitbrain.harness.history.arrays.scan import (
 
 HASH, PAREN, PAREN_END = (ord(c) for c in "#()")
 MAX_DEPTH, MAX_KEYS, MAX_ATOM_BYTES = 60, 256, 300  # MAX_KEYS counts the keys of all open maps together
-CLOSER, ITEMS, FIRST_KEY = range(3)  # the columns of `forms` in `_form_end`
+CLOSER, ITEMS, FIRST_KEY = range(3)  # the columns of `stack` in `_form_end`
 _IS_TAG_BYTE = np.array([chr(byte).isalnum() or chr(byte) in "_./-" for byte in range(128)] + [False] * 128)
 _IS_ATOM_BYTE = np.array([_IS_TAG_BYTE[byte] or chr(byte) in "*+!?<>=$%&:'" for byte in range(256)])
 _IS_DELIMITER = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
@@ -39,7 +39,7 @@ _IS_DELIMITER = np.array([chr(byte) in " ,[](){}" for byte in range(256)])
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
-    """Return the position after a word of the bytes that the table `letters` allows, or -1. A delimiter must follow it."""
+    """Return the position after a word of the bytes that the table `is_allowed` marks, or -1. A delimiter must follow it."""
     begin = at
     while at < len(d) and letters[d[at]]:
         at += 1
@@ -48,16 +48,19 @@ def _word_end(d, at, letters):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_new_key(d, begin, end, keys, first, count):  # type: ignore[no-untyped-def]
-    """Return whether d[begin:end] is an allowed map key whose hash is not in keys[first:count]. If so, store it at `count`.
+    """Return whether buf[begin:end] is an allowed map key that the innermost open map does not have yet.
 
-    A hash collision only rejects the line, which is safe.
+    That map's keys are key_hashes[map_first_key:key_count], and a new key is stored after them. A hash collision only rejects the line,
+    which is safe.
     """
+    # Strip the quotes or the colon, so that "a" and :a count as the same key.
     if d[begin] == QUOTE and plain_string_end(d, begin) == end:
         begin, end = begin + 1, end - 1
     elif d[begin] == COLON:
         begin += 1
     elif integer_at(d, begin)[0] != end:
         return False
+    # A polynomial hash, cut to 55 bits so that multiplying by 131 cannot overflow.
     hashed = np.int64(0)
     for j in range(begin, end):
         hashed = (hashed * 131 + np.int64(d[j])) & ((1 << 55) - 1)
@@ -82,12 +85,13 @@ def edn_end(d, at):  # type: ignore[no-untyped-def]
 @njit(cache=True, nogil=True, _nrt=True)
 def _form_end(d, at):  # type: ignore[no-untyped-def]
     """Return the position after a collection or tagged value, or -1."""
-    # `forms` is the stack of open collections: the byte that closes each, its items so far (-1 unless it is a map), and
-    # where its keys begin in `keys`. keys[:count] holds the hashed keys of all open maps.
+    # `stack` has a row for each open collection: the byte that closes it, its number of items so far (-1 unless it is a map), and where its
+    # keys begin in `key_hashes`. key_hashes[:key_count] holds the keys of all open maps.
     forms, keys = np.empty((MAX_DEPTH, 3), np.int64), np.empty(MAX_KEYS, np.int64)
     depth = count = 0
     while 0 <= at < len(d):
         begin, byte = at, d[at]
+        # Keys and values alternate, so a map with an even number of items expects a key.
         is_key = depth > 0 and forms[depth - 1, ITEMS] >= 0 and forms[depth - 1, ITEMS] % 2 == 0
         if byte in (BLANK, COMMA):
             at += 1
@@ -97,11 +101,12 @@ def _form_end(d, at):  # type: ignore[no-untyped-def]
             if forms[depth - 1, ITEMS] >= 0 and not is_key:
                 return -1
             at, depth = at + 1, depth - 1
-            count = forms[depth, FIRST_KEY]
+            count = forms[depth, FIRST_KEY]  # forget the keys of the collection that just closed
         elif byte == HASH and at + 1 < len(d) and 97 <= (d[at + 1] | 32) <= 122:  # a tag such as #inst, which is ignored
             at = _word_end(d, at + 1, _IS_TAG_BYTE)
             continue
         elif byte in (OPEN, PAREN, BRACE) or (byte == HASH and byte_at(d, at + 1, BRACE) >= 0):
+            # A vector, list, map or set opens. It is not accepted as a map key.
             if is_key or depth == MAX_DEPTH:
                 return -1
             forms[depth, CLOSER] = CLOSE if byte == OPEN else PAREN_END if byte == PAREN else BRACE_END

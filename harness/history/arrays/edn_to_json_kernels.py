@@ -7,7 +7,8 @@ msgspec decodes JSON ten times as fast as edn.py parses EDN, so translating firs
 Invariant: a line is translated only after edn_scan.py has found it to be one well-formed value, so the translation need not check brackets.
 Lines with anything but maps, vectors, lists, keywords, strings, integers, nil, true and false are left to edn.py.
 
-`d` and `at` follow the conventions in scan.py. `out` is the output buffer, and `to` the position at which to write.
+`buf` is the file's bytes and `pos` a position in them (see scan.py). `out` is the output buffer, and `out_pos` the position at which to
+write.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _NIL, _NULL, _TRUE, _FALSE = (as_bytes(text) for text in ("nil", "null", "true",
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _copy(d, begin, end, out, to, quoted):  # type: ignore[no-untyped-def]
-    """Copy d[begin:end] to `out`, in quotes if `quoted` is 1. Return the new output position."""
+    """Copy buf[begin:end] to `out`, in quotes if `quoted` is 1. Return the new output position."""
     # Both quotes are always written, to avoid a branch. If `quoted` is 0 they are overwritten or lie past the end.
     out[to] = QUOTE
     to += quoted
@@ -47,21 +48,22 @@ def _copy(d, begin, end, out, to, quoted):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _write_scalar(d, at, end, out, to, is_key):  # type: ignore[no-untyped-def]
-    """Write the scalar d[at:end] as JSON. Return the new output position, or -1 if it is not supported."""
+    """Write the scalar buf[pos:end] as JSON. Return the new output position, or -1 if it is not supported."""
     if d[at] == COLON:
         return _copy(d, at + 1, end, out, to, 1)
     if d[at] == QUOTE or literal_at(d, at, _TRUE) == end or literal_at(d, at, _FALSE) == end:
         return _copy(d, at, end, out, to, 0)
     if integer_at(d, at)[0] == end:
+        # JSON keys must be strings, so an integer key is quoted.
         return _copy(d, at, end, out, to, 1 if is_key else 0)
     return _copy(_NULL, 0, len(_NULL), out, to, 0) if literal_at(d, at, _NIL) == end else -1
 
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _write_value(d, at, end, out, to):  # type: ignore[no-untyped-def]
-    """Write the value d[at:end] as JSON. Return the new output position, or -1 if it is not supported."""
-    # Two stacks with one bit per open form, the innermost lowest: whether it is a map, and whether its last item was a
-    # key.
+    """Write the value buf[pos:end] as JSON. Return the new output position, or -1 if it is not supported."""
+    # Two stacks with one bit per open collection, the innermost in the lowest bit. One says whether it is a map, the other whether its last
+    # item was a key. Shifting left pushes, and shifting right pops.
     maps = after_key = 0
     first = True
     while at < end and to >= 0:
@@ -72,7 +74,8 @@ def _write_value(d, at, end, out, to):  # type: ignore[no-untyped-def]
         elif byte == HASH:
             return -1
         elif byte != BLANK and byte != COMMA:
-            # A new item. Its separator is overwritten if it is the first of its form; in a map, keys and values alternate.
+            # A new item. Its separator is always written, but the first item of a collection overwrites it. The XOR flips between key and
+            # value, in maps only.
             out[to] = COLON if after_key & 1 else COMMA
             to, after_key = to + (0 if first else 1), after_key ^ (maps & 1)
             first = byte in (OPEN, PAREN, BRACE)
@@ -90,10 +93,11 @@ def _write_value(d, at, end, out, to):  # type: ignore[no-untyped-def]
 def rewrite_edn_as_json(d, out, left):  # type: ignore[no-untyped-def]
     """Translate each supported line into `out`, which must hold twice the text. Return (bytes written, number of other lines).
 
-    Each other line gets a row in `left`: (number of translated lines before it, begin, end).
+    Each other line gets a row in `untranslated`: (number of translated lines before it, begin, end).
     """
     at = to = translated = others = 0
     while at < len(d):
+        # Translate only a line that is exactly one well-formed map.
         end = edn_end(d, at) if d[at] == BRACE else -1
         past = line_end(d, end)
         written = _write_value(d, at, end, out, to) if past >= 0 else -1
@@ -101,6 +105,7 @@ def rewrite_edn_as_json(d, out, left):  # type: ignore[no-untyped-def]
             out[written] = NEWLINE
             to, translated = written + 1, translated + 1
         else:
+            # Leave this line to the caller. The output position has not moved, so any partial translation is overwritten.
             past = at
             while past < len(d) and d[past] != NEWLINE:
                 past += 1

@@ -4,10 +4,11 @@ Files of other tools have their fields in any order, spaces after `:` and `,`, a
 loop over `field_at` and dispatch on its result. In `{"type": "ok", "latency": 3}` it returns TYPE with the position of `"ok"`, then OTHER
 with that of `3`, which `any_value_end` skips. The fields of a line are collected in a bit set: `1 << TYPE | 1 << OTHER`.
 
-Invariant: a name that raw_ops.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line
-unusual, so that the general reader takes the file. The one exception is `final?`, which is skipped here and read when a line is decoded.
+Invariant: a name that raw_ops.py interprets but that is not read here, or a known name in another spelling ("Type"), makes the line unusual
+(outside the kernels' grammar), so that the format's pure-Python reader takes the file. The one exception is `final?`, which is skipped here
+and read when a line is decoded.
 
-`d` and `at` follow the conventions in scan.py.
+`buf` is the file's bytes and `pos` a position in them (see scan.py). The flag `edn` says that the text is EDN instead of JSON.
 """
 
 from __future__ import annotations
@@ -56,7 +57,7 @@ MAX_DEPTH = 60  # nested containers; each takes one bit of an int64
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def _unknown_name_end(d, at):  # type: ignore[no-untyped-def]
-    """Return the position after a field name made of letters, digits and -_./?. Return -1 if it is a known name in any case."""
+    """Return the position after a field name made of letters, digits and -_./?. Return -1 if it is a known name, ignoring case."""
     begin = at
     while at < len(d) and _IS_NAME_BYTE[d[at]]:
         at += 1
@@ -95,6 +96,7 @@ def field_at(d, at, edn):  # type: ignore[no-untyped-def]
         field, past = NODE, literal_at(d, at, _NODE)
     elif first == 107:  # k
         field, past = KEY, literal_at(d, at, _KEY)
+    # The name must end there. Otherwise it is an unknown field, whose name may merely begin like a known one.
     if byte_at(d, past, BLANK if edn else QUOTE) < 0:
         field, past = OTHER, _unknown_name_end(d, at)
     if edn:
@@ -129,13 +131,13 @@ def time_at(d, at):  # type: ignore[no-untyped-def]
 def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped-def]
     """Return whether the times of two ops contradict their order in the file. This is `_reversed_by_time` of raw_ops.py.
 
-    `opened` and `latest` are scratch arrays indexed by process; `opened` must be filled with -1.
+    `pending_row` and `newest_at_invoke` are scratch arrays indexed by process; `pending_row` must be filled with -1.
     """
     first_time, last_time = time[0], time[0]
     for one in time:
         first_time, last_time = min(first_time, one), max(last_time, one)
-    # `newest` is the invocation with the latest time among the ops completed so far. opened[p] is the pending invocation
-    # of process p, and latest[p] is what `newest` was when it began.
+    # `newest` is the invocation with the latest time among the ops completed so far. pending_row[p] is the pending invocation of process p,
+    # and newest_at_invoke[p] is what `newest` was when it began.
     newest = -1
     for i in range(len(kind)):
         p = process[i]
@@ -146,7 +148,8 @@ def is_reversed(kind, process, time, opened, latest):  # type: ignore[no-untyped
         elif opened[p] >= 0:
             begun, before = opened[p], latest[p]
             opened[p] = -1
-            # By file order `before` ended before this op began, yet by time it began well after this op ended.
+            # By file order, the op invoked at `earlier_row` ended before this op began. That is a contradiction if, by time, it began after
+            # this op ended, by more than a tenth of the history's duration.
             if before >= 0 and time[before] - time[i] > (last_time - first_time) / 10:
                 return True
             if newest < 0 or time[begun] > time[newest]:
@@ -165,6 +168,7 @@ def _scalar_end(d, at):  # type: ignore[no-untyped-def]
         return literal_at(d, at, _TRUE)
     if d[at] == 102:  # f
         return literal_at(d, at, _FALSE)
+    # A number: an optional sign, an integer part without leading zeros, then an optional fraction and exponent.
     if d[at] == MINUS:
         at += 1
     at = at + 1 if at < len(d) and d[at] == ZERO else _digits_end(d, at)
@@ -190,13 +194,14 @@ def _object_key_end(d, at):  # type: ignore[no-untyped-def]
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def json_value_end(d, at):  # type: ignore[no-untyped-def]
     """Return the position after any JSON value on one line, or -1."""
-    depth, maps = 0, 0  # `maps` is a stack with one bit per open container: whether it is an object
+    depth, maps = 0, 0  # a stack with one bit per open container: whether it is an object
     while True:
         if at < 0 or at >= len(d):
             return -1
         if d[at] == OPEN or d[at] == BRACE:
             is_map = d[at] == BRACE
             at = skip_spaces(d, at + 1)
+            # A non-empty container is pushed, and the loop continues at its first value. An empty one is a complete value.
             if byte_at(d, at, BRACE_END if is_map else CLOSE) < 0:
                 depth, maps = depth + 1, (maps << 1) | is_map
                 at = _object_key_end(d, at) if is_map else at
@@ -237,6 +242,7 @@ def null_at(d, at, edn):  # type: ignore[no-untyped-def]
 @njit(cache=True, nogil=True, _nrt=False)
 def any_value_end(d, at, edn):  # type: ignore[no-untyped-def]
     """Return the position after any JSON or EDN value, or -1."""
+    # Fast path for a plain integer.
     past, _ = integer_at(d, at)
     if 0 <= past < len(d) and d[past] in (COMMA, BRACE_END):
         return past
@@ -245,9 +251,9 @@ def any_value_end(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def closing_end(d, at, edn, opened, others):  # type: ignore[no-untyped-def]
-    """Return the position after the line whose closing brace is at `at`, or -1.
+    """Return the position after the line whose closing brace is at `pos`, or -1.
 
-    `opened` is the position after its opening brace, and `others` the number of its unknown fields.
+    `fields_start` is the position after its opening brace, and `unknown_count` the number of its unknown fields.
     """
     # EDN forbids duplicate keys. The caller has checked the known fields; rescanning the map checks the unknown ones.
     if edn and others > 1 and edn_end(d, opened - 1) != at + 1:
@@ -257,10 +263,11 @@ def closing_end(d, at, edn, opened, others):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False, inline="never")
 def nemesis_line_end(d, at):  # type: ignore[no-untyped-def]
-    """Return the position after this line if it contains the word "nemesis" in any case, else -1. Python then decodes it."""
+    """Return the position after this line if it contains the word "nemesis" (ignoring case), else -1."""
     matched, found = 0, False
     while at < len(d) and d[at] != NEWLINE:
         letter = d[at] | 32
+        # The word has only one n, so after a mismatch a new match can begin only at the current letter.
         matched = matched + 1 if letter == _NEMESIS[matched] else 1 if letter == _NEMESIS[0] else 0
         if matched == len(_NEMESIS):
             matched, found = 0, True

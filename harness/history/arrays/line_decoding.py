@@ -1,8 +1,11 @@
 """Decodes single lines of a history that was read as arrays: the clients' on demand, and the nemesis's at once.
 
 Witnesses quote ops, and the kernels leave the nemesis's lines to Python because their values can be anything. The ops should equal those
-that the general reader gives (raw_ops.py). Where that cannot be ensured for the nemesis's lines, the functions return None and the general
-reader takes the file. A client's line is decoded by itself, so a completion inherits nothing from its invocation.
+that the general reader (the format's pure-Python reader, which ends in raw_ops.py) gives. Where that cannot be ensured for the nemesis's
+lines, the functions return None and the general reader takes the file. A client's line is decoded by itself, so a completion inherits
+nothing from its invocation.
+
+A `clock` says how the lines give order and time; see `detect_clock` in columns.py.
 """
 
 from __future__ import annotations
@@ -34,14 +37,14 @@ from splitbrain.harness.history.raw_ops import (
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
-OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # clocks: lines have an index and ns; ns or no time; seconds
+OURS, NANOSECONDS, SECONDS = "ours", "ns", "s"  # the clocks: an index and times in ns; times in ns, or none; times in seconds
 RECORD_PREFIX = b"#jepsen.history.Op{"  # since 2022 Jepsen writes operations as records
 MIN_LINES_TO_REWRITE = 50  # from this many EDN lines on, rewriting them as JSON is faster
 _DECODE_ERRORS = (HistoryError, EdnError, msgspec.MsgspecError, UnicodeDecodeError, RecursionError, ValueError)
 
 
 def decode_client_ops(lines: Sequence[bytes], places: Iterable[int], *, edn: bool, clock: str) -> list[Op]:
-    """Decode lines that a kernel has accepted. `places` are their positions in the history."""
+    """Decode lines that a kernel has accepted. `positions` are their places in the history."""
     raws = _decode_edn_lines(lines) if edn else map(LOOSE_DECODER.decode, lines)
     return [
         Op(at, _to_nanoseconds(raw, clock), raw.process, raw.type, raw.f, get_keyed_value(raw), raw.error, raw.node, _make_ext(raw))
@@ -91,7 +94,10 @@ def _decode_line(line: bytes, edn: bool) -> RawOp:
 
 
 def convert_nemesis_ops(raws: Sequence[RawOp], places: Sequence[int], *, ours: bool, clock: str) -> dict[int, Op] | None:
-    """Return the ops by position, or None if the general reader may reject them. In our own files nothing is filled in."""
+    """Return the nemesis's ops by position, or None if the general reader may reject them.
+
+    `ours` means that Splitbrain wrote the file. A completion without a value then does not inherit that of its invocation.
+    """
     try:
         ops = convert_raw_ops(Path(), raws, 0)
     except HistoryError:

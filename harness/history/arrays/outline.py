@@ -69,6 +69,7 @@ class Outline(NamedTuple):
         # A completion must follow such an invocation, and an invocation must not.
         if (wrong := follows == invokes).any():
             raise HistoryError(f"op {order[wrong].min()}: the invocations and completions of its process do not alternate")
+        # Each entry that follows an invocation is its completion. Store that by the invocation's position.
         done = np.full(len(self.kind), -1, np.int64)
         done[order[:-1][follows[1:]]] = order[follows]
         call = np.flatnonzero(self.of_clients(INVOKE))

@@ -42,7 +42,7 @@ def reserve_array(count: int, dtype: str) -> NDArray[Any]:
 
 
 def release_tail(array: NDArray[Any], count: int) -> None:
-    """Give back the memory behind the first `count` entries of an array from `reserve_array`."""
+    """Free the memory after the first `count` entries of an array from `reserve_array`."""
     start = -(-count * array.itemsize // mmap.PAGESIZE) * mmap.PAGESIZE  # rounded up to a page boundary
     if isinstance(array.base, mmap.mmap) and start < len(array.base):
         array.base.madvise(mmap.MADV_DONTNEED, start)

@@ -7,7 +7,7 @@ The journal writes every op in one fixed form, with all fields in order and with
 So a line is parsed by a straight sequence of matches. This one gives kind 1, process 2, time 120, value 5, and the numbers of the names
 "add" and "n1". Invariant: a line either matches completely or gets the kind UNPARSED and is left to the caller.
 
-`d` and `at` follow the conventions in scan.py.
+The outline holds every op's fields except its value (outline.py). `buf` is the file's bytes and `pos` a position in them (see scan.py).
 """
 
 from __future__ import annotations
@@ -47,6 +47,7 @@ def _parse_value(d, at):  # type: ignore[no-untyped-def]
     past = literal_at(d, at, _NULL)
     if past >= 0:
         return past, NULL_VALUE
+    # The value is an integer only if the integer spans all of it, unlike in 1.5.
     past, number = integer_at(d, at)
     end = json_value_end(d, at)
     return end, (number if past == end else NON_INTEGER)
@@ -54,10 +55,10 @@ def _parse_value(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def parse_run_lines(d, begin, first, kind, process, time, f, node, erred, value, line):  # type: ignore[no-untyped-def]
-    """Fill the columns from the lines at `begin`, whose indices count from `first`. The text must end with a newline.
+    """Fill the columns from the lines at `line_begin`, whose indices count from `first_index`. The text must end with a newline.
 
-    The columns are those of `Outline`, plus `value` and `line` (the start of each line). `f` and `node` share one numbering of names.
-    Return the (starts, ends) in `d` of these names as JSON.
+    The columns are those of `Outline`, plus `value` and `line_start`. `f` and `node` share one numbering of names. Return (starts, ends):
+    where in `buf` each of these names is, as JSON text.
     """
     table, starts, ends = np.full(4 * MAX_NAMES, -1, np.int64), np.empty(MAX_NAMES, np.int64), np.empty(MAX_NAMES, np.int64)
     names = np.int64(0)
@@ -73,9 +74,11 @@ def parse_run_lines(d, begin, first, kind, process, time, f, node, erred, value,
         at, value[i] = _parse_value(d, literal_at(d, f_end, _VALUE))
         at, error = _parse_value(d, literal_at(d, at, _ERROR))
         node_at = literal_at(d, at, _NODE)
+        # The node is a string or null. The alternative that does not match gives -1.
         node_end = max(json_string_end(d, node_at), literal_at(d, node_at, _NULL))
         at, _ = _parse_value(d, literal_at(d, node_end, _EXT))
         at = literal_at(d, at, _END)
+        # Leave the line to the caller if it does not match, or if the table may lack room for its two names.
         if at < 0 or index != first + i or process[i] < 0 or names + 2 > MAX_NAMES:
             kind[i], f[i], node[i] = UNPARSED, 0, 0
             while d[begin] != NEWLINE:

@@ -1,7 +1,8 @@
-"""Reads a long run of Splitbrain's own as an outline; ops become objects only on demand.
+"""Reads a long run of Splitbrain's own as an outline (arrays without the values, outline.py); ops become objects only on demand.
 
 As objects, the operations of ten minutes at full rate take a minute to read and ten times the memory of their file. Lines that the kernel
-(run_kernels.py) does not accept are decoded by Python. They must be the nemesis's; otherwise the general reader takes the file.
+(run_kernels.py) does not accept are decoded by Python. They must be the nemesis's; otherwise the pure-Python reader (jsonl.py) takes the
+file.
 """
 
 from __future__ import annotations
@@ -75,6 +76,7 @@ def read_run_lines(data: bytes, begin: int) -> RunLines | None:
         piece_names = [msgspec.json.decode(data[start:end]) or "" for start, end in zip(starts, ends, strict=True)] or [""]
         numbers = np.array([names.setdefault(name, len(names)) for name in piece_names], np.int32)
         f[part], node[part] = numbers[f[part]], numbers[node[part]]
+    # Decode the lines that the kernel skipped. Each must be an op of the nemesis, with its position as its index.
     for at in np.flatnonzero(kind == UNPARSED):
         try:
             op = STRICT_DECODER.decode(data[line[at] : line[at + 1]])

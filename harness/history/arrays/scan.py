@@ -1,15 +1,17 @@
 """The scanning kernels that all array readers share: literals, integers, strings, and interning of texts.
 
-Conventions of all parsing kernels: `d` is the text as a uint8 array, and `at` a position in it. A scanner returns the position after what
-it matched, or -1. Bytes are compared by their ASCII codes, and `| 32` lower-cases a letter.
+Conventions of all parsing kernels: `buf` is the file's content as a uint8 array, and `pos` a position in it. A scanner returns the position
+after what it matched, or -1. Bytes are compared by their ASCII codes, and `| 32` lower-cases a letter.
 
-Invariant: the public scanners never read outside `d`, and return -1 when given -1. So they can be chained like parser combinators, with one
-test at the end. For example, on the text `[12]`:
+Invariant: the public scanners never read outside `buf`, and return -1 when given -1. So they can be chained like parser combinators, with
+one test at the end. For example, on the text `[12]`:
 
-    at, number = integer_at(d, byte_at(d, 0, OPEN))    # (3, 12)
-    at = byte_at(d, at, CLOSE)                         # 4; -1 if any step failed
+    pos, number = integer_at(buf, byte_at(buf, 0, OPEN))    # (3, 12)
+    pos = byte_at(buf, pos, CLOSE)                          # 4; -1 if any step failed
 
-Strings are not copied but interned (`intern_text`): each distinct text gets a number, and is remembered by its place in `d`.
+Strings are not copied but interned (`intern_text`): each distinct text gets a number, and is remembered by its place in `buf`.
+
+Kernels with `_nrt=False` are compiled without numba's memory management: they cannot allocate, and most are inlined (compiler.py).
 """
 
 from __future__ import annotations
@@ -20,9 +22,10 @@ import numpy as np
 
 from splitbrain.harness.compiled.kernels import njit
 
+# ASCII codes. OPEN and CLOSE are the square brackets.
 QUOTE, COMMA, MINUS, ZERO, NINE, BACKSLASH, OPEN, CLOSE, BRACE, BRACE_END, NEWLINE = (ord(c) for c in '",-09\\[]{}\n')
 BLANK, COLON, LETTER_U, RETURN = (ord(c) for c in " :u\r")
-ESCAPES = np.frombuffer(b'"\\/bfnrt', np.uint8)
+ESCAPES = np.frombuffer(b'"\\/bfnrt', np.uint8)  # the characters that may follow a backslash in JSON, besides u
 
 
 def as_bytes(text: str) -> Any:
@@ -32,7 +35,7 @@ def as_bytes(text: str) -> Any:
 
 @njit(cache=True, nogil=True, _nrt=False)
 def literal_at(d, at, literal):  # type: ignore[no-untyped-def]
-    """Return the position after `literal`, or -1 if it is not at `at`."""
+    """Return the position after the bytes `literal`, or -1 if they are not at `pos`."""
     if at < 0 or at + len(literal) > len(d):
         return -1
     for j in range(len(literal)):
@@ -85,7 +88,7 @@ def skip_spaces(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def byte_at(d, at, byte):  # type: ignore[no-untyped-def]
-    """Return the position after `byte`, or -1 if it is not at `at`."""
+    """Return the position after `byte`, or -1 if it is not at `pos`."""
     return at + 1 if 0 <= at < len(d) and d[at] == byte else -1
 
 
@@ -102,6 +105,7 @@ def line_end(d, at):  # type: ignore[no-untyped-def]
 def _utf8_character_end(d, at):  # type: ignore[no-untyped-def]
     """Return the position after a multi-byte UTF-8 character, or -1 if it is invalid."""
     first = d[at]
+    # The first byte tells how many bytes follow; 0 means that it cannot begin a character.
     more = 1 if 0xC2 <= first < 0xE0 else 2 if 0xE0 <= first < 0xF0 else 3 if 0xF0 <= first < 0xF5 else 0
     if more == 0 or at + more >= len(d):
         return -1
@@ -119,12 +123,13 @@ def _utf8_character_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _escape_end(d, at):  # type: ignore[no-untyped-def]
-    """Return the position after the escape whose backslash is before `at`, or -1. Surrogates are left to the general reader."""
+    """Return the position after the escape whose backslash is just before `pos`, or -1 if it is invalid or may be a surrogate."""
     if at >= len(d):
         return -1
     if d[at] == LETTER_U:
         if at + 4 >= len(d) or (d[at + 1] | 32) == 100:  # the first hex digit is d, as in all surrogates
             return -1
+        # Four hex digits must follow: 0-9, or a-f (97 to 102) in either case.
         for j in range(at + 1, at + 5):
             if not (ZERO <= d[j] <= NINE or 97 <= (d[j] | 32) <= 102):
                 return -1
@@ -141,6 +146,7 @@ def json_string_end(d, at):  # type: ignore[no-untyped-def]
     if at < 0 or at >= len(d) or d[at] != QUOTE:
         return -1
     at += 1
+    # The loop ends without a match at a control character (below BLANK), or after an invalid escape or character (-1).
     while 0 <= at < len(d) and d[at] >= BLANK:
         if d[at] == QUOTE:
             return at + 1
@@ -155,16 +161,18 @@ def json_string_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def intern_text(d, begin, end, table, starts, ends, count):  # type: ignore[no-untyped-def]
-    """Return the number of the text d[begin:end]. A new text is stored under the number `count`, which the caller then increments.
+    """Return the number of the text buf[begin:end]. A new text is stored under the number `count`, which the caller then increments.
 
-    Text i is d[starts[i]:ends[i]]. `table` is a hash table of these numbers with linear probing, in which -1 marks a free slot. Its size
+    Text i is buf[starts[i]:ends[i]]. `table` is a hash table of these numbers with linear probing, in which -1 marks a free slot. Its size
     must be a power of two, and the caller must keep it from filling up.
     """
     hashed = np.uint64(14695981039346656037)  # 64-bit FNV-1a
     for j in range(begin, end):
         hashed = (hashed ^ np.uint64(d[np.uint64(j)])) * np.uint64(1099511628211)
+    # The mask keeps only the low bits of the hash, so the high half is folded into them first.
     mask = len(table) - 1
     slot = np.int64((hashed ^ (hashed >> np.uint64(32))) & np.uint64(mask))
+    # Probe the occupied slots for the same bytes. Nothing is ever deleted, so a free slot means that the text is new.
     while table[slot] >= 0:
         known = table[slot]
         if ends[known] - starts[known] == end - begin:
@@ -189,13 +197,16 @@ def merge_interned_texts(d, starts, ends, more_starts, more_ends):  # type: igno
     [c, a] gives [a, b, c] and the numbers [2, 0].
     """
     count, total = len(starts), len(starts) + len(more_starts)
+    # Size the table so that it stays at most half full, even if all texts are distinct.
     size = 16
     while size < 2 * total:
         size *= 2
     table = np.full(size, -1, np.int64)
     begins, stops, number = np.empty(total + 1, np.int64), np.empty(total + 1, np.int64), np.empty(len(more_starts), np.int64)
+    # The first list has no duplicates, so its texts keep their numbers.
     for at in range(count):
         intern_text(d, starts[at], ends[at], table, begins, stops, at)
+    # A text of the second list gets the number of its equal in the first, or else the next free number.
     for at in range(len(more_starts)):
         number[at] = intern_text(d, more_starts[at], more_ends[at], table, begins, stops, count)
         count += number[at] == count

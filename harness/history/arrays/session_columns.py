@@ -1,14 +1,15 @@
 """Reads a large history of sessions (Plume's or AWDIT's text, Cobra's logs) straight into arrays.
 
-Creating a million transactions as Python objects takes a minute; as arrays they take a second. A kernel (session_kernels.py) parses one
-array entry per micro-op. These are then grouped into transactions, each a contiguous range of micro-ops, ordered by session:
+A session is one client's sequence of transactions, and a micro-op is one read or write. Creating a million transactions as Python objects
+takes a minute; as arrays they take a second. A kernel (session_kernels.py) parses one array entry per micro-op. These are then grouped into
+transactions, each a contiguous range of micro-ops, ordered by session:
 
     w(1,5,0,0)      micro-ops      write [T, F, F]   key [1, 2, 1]   value [5, 0, 5]   null [F, T, F]
     r(2,0,0,0)      transactions   session [0, 1]    start [0, 2]    size [2, 1]
     r(1,5,1,7)
 
-Invariant: the result equals the history that the format's general reader gives. A file with a line outside the kernel's grammar gets no
-columns and goes to that reader.
+Invariant: the result equals the history that the format's general (pure-Python) reader gives. A file with an unusual line, that is, one
+outside the kernel's grammar, gets no columns and goes to that reader.
 """
 
 from __future__ import annotations
@@ -78,6 +79,8 @@ class SessionColumns(NamedTuple):
         import numpy as np
 
         numbers = [pair for pair in pairs if None not in pair]
+        # Convert to the int64 bit patterns of the columns. Keys and values are matched separately, which can give extra
+        # transactions.
         keys, values = (np.array([pair[at] % (1 << 64) for pair in numbers], np.uint64).view(np.int64) for at in (0, 1))
         found = np.flatnonzero(np.isin(self.key, keys))
         found = found[self.write[found] & np.isin(self.value[found], values)]
@@ -119,17 +122,20 @@ def get_session_columns(history: History) -> SessionColumns | None:
 
 
 def read_plume(data: bytes, read: Callable[[], History]) -> History | None:
-    """Return the history, or None if a line is unusual. `read` is the general reader. This takes about 6 ns per byte."""
+    """Return the history, or None if a line is unusual. This takes about 6 ns per byte.
+
+    `read_general` runs the general reader. It is called only if all ops are later needed as objects.
+    """
     return _read_text("plume", data, read)
 
 
 def read_awdit(data: bytes, read: Callable[[], History]) -> History | None:
-    """Return the history, or None if a line is unusual. `read` is the general reader."""
+    """Return the history, or None if a line is unusual. `read_general` is as in `read_plume`."""
     return _read_text("awdit", data, read)
 
 
 def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> History | None:
-    """Return the history of these (session, log) pairs, or None if a record is unusual. `read` is the general reader."""
+    """Return the history of these (session, log) pairs, or None if a record is unusual. `read_general` is as in `read_plume`."""
     import numpy as np
 
     try:
@@ -160,7 +166,8 @@ def read_cobra(logs: list[tuple[int, bytes]], read: Callable[[], History]) -> Hi
 def _reads_name_their_writers(write: Flags, null: Flags, value: Ints, claim: Ints) -> bool:
     """Return whether write ids are unique, and each read of a known write names the transaction that made it.
 
-    `value` is the write id. `claim` is the transaction that a read names, and for a write its own.
+    `value` is the write id. For a read, `writer_txn` is the transaction that the log names as the writer. For a write, it is the write's
+    own transaction.
     """
     import numpy as np
 
@@ -198,6 +205,7 @@ def _read_text(format: str, data: bytes, read: Callable[[], History]) -> History
         return None
     count = sum(counts)
     session_arrays = _group_transactions(write[:count], key[:count], value[:count], session[:count], txn[:count], zero=format == "plume")
+    # Plume's files may begin with a transaction 0 of session 0 that writes the initial values.
     first = format == "plume" and bool(session[0] == 0 and txn[0] == 0) and _is_initial_txn(session_arrays)
     return History(LazyOps(session_arrays, lambda: read().ops), make_session_header(first))
 
@@ -246,6 +254,7 @@ def _find_initial_reads(write: Flags, key: Ints, value: Ints, zero: bool) -> Fla
 
     null = np.zeros(len(key), np.bool_)
     if zero:
+        # A 0 is the initial state unless some micro-op writes 0 to the same key.
         zeros = np.flatnonzero(value == 0)
         null[zeros] = ~np.isin(key[zeros], key[zeros[write[zeros]]])
     return null
@@ -255,8 +264,10 @@ def _is_initial_txn(columns: SessionColumns) -> bool:
     """Return whether the first transaction writes the initial values. This is `is_initial_txn` of sessions.py, for columns."""
     import numpy as np
 
+    # It must have committed and be alone in session 0, and other transactions must follow.
     if len(columns.ok) < 2 or not columns.ok[0] or columns.session[0] != 0 or columns.session[1] == 0:
         return False
+    # It must only write, and no key twice.
     here = slice(columns.start[0], columns.start[0] + columns.size[0])
     keys = np.sort(columns.key[here])
     if not columns.write[here].all() or (keys[1:] == keys[:-1]).any():

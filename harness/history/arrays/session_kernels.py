@@ -1,10 +1,11 @@
 """The kernels of session_columns.py: they parse a file into one array entry per micro-op, and group these into transactions.
 
 A million transactions are 50 MB of text. Reading them line by line takes half a minute in Python, and half a second compiled. Plume's line
-`w(1,5,2,7)`, for example, gives write True, key 1, value 5, session 2 and txn 7. `d` and `at` follow the conventions in scan.py.
+`w(1,5,2,7)`, for example, gives write True, key 1, value 5, session 2 and txn 7. `buf` is the file's bytes and `pos` a position in them
+(see scan.py).
 
 Invariant: the kernels accept a subset of what the formats' general readers accept (no empty lines in Plume's text, and fewer optional
-spaces), and give it the same meaning. Files with any other line are left to those readers.
+spaces), and give it the same meaning. Any other line is called unusual, and its file is left to those pure-Python readers.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ def parse_awdit(d, write, key, value, session, txn):  # type: ignore[no-untyped-
 
 @njit(cache=True, nogil=True)
 def _read_field(d, at, number):  # type: ignore[no-untyped-def]
-    """Return field `number` of the record at `at`: 8 big-endian bytes, reinterpreted as an int64."""
+    """Return field `number` of the record at `pos`: 8 big-endian bytes, reinterpreted as an int64."""
     bits = np.uint64(0)
     for j in range(at + 1 + 8 * number, at + 9 + 8 * number):
         bits = (bits << np.uint64(8)) | np.uint64(d[j])
@@ -86,13 +87,14 @@ def _read_field(d, at, number):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def parse_cobra(d, counts, write, null, key, value, claim, start, size):  # type: ignore[no-untyped-def]
-    """Append the records of one log to the columns. Return False if a record is unusual.
+    """Append the records of one log (see cobra.py) to the columns. Return False if a record is unusual.
 
-    counts             the numbers of micro-ops and of transactions so far; updated
-    write, null, key   per micro-op, as in SessionColumns
-    value              per micro-op: the write id
-    claim              per micro-op: the transaction that a read names, or for a write its own
-    start, size        per transaction: the range of its micro-ops
+    counts                   the numbers of micro-ops and of transactions so far; updated
+    is_write, key            per micro-op
+    reads_initial            per micro-op: whether it reads the initial state
+    value                    per micro-op: the write id
+    writer_txn               per micro-op: the transaction that a read names as the writer, or a write's own transaction
+    txn_first_mop, txn_size  per transaction: the range of its micro-ops
     """
     at = 0
     inside = False
@@ -100,6 +102,7 @@ def parse_cobra(d, counts, write, null, key, value, claim, start, size):  # type
     mops, txns = counts[0], counts[1]
     while at < len(d):
         kind = d[at]
+        # A record is its letter followed by one (S, C), three (W) or four (R) fields of 8 bytes.
         length = 9 if kind in (S, C) else 25 if kind == BIG_W else 33 if kind == BIG_R else 0
         # S must come outside a transaction, and every other record inside one.
         if length == 0 or at + length > len(d) or (kind == S) == inside:
@@ -120,6 +123,7 @@ def parse_cobra(d, counts, write, null, key, value, claim, start, size):  # type
             write[mops] = not is_read
             marked = value[mops] == INITIAL or value[mops] == NULL
             null[mops] = is_read and marked
+            # A read of the initial state must have a marker in both fields, and any other read in neither.
             if is_read and marked != (claim[mops] == INITIAL or claim[mops] == NULL):
                 return False
             size[txns] += 1
@@ -131,9 +135,9 @@ def parse_cobra(d, counts, write, null, key, value, claim, start, size):  # type
 
 @njit(cache=True, nogil=True)
 def _find_slot(table, ids, others, one, other):  # type: ignore[no-untyped-def]
-    """Return the slot of the pair (one, other) in a linear-probing hash table, or the free slot where it belongs.
+    """Return the slot of (first_key, second_key) in a linear-probing hash table, or the free slot where it belongs.
 
-    `table` holds indexes into `ids` and `others`, or -1.
+    `table` holds indexes into `first_keys` and `second_keys`, or -1. Its size is a power of two.
     """
     mixed = (np.uint64(one) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(other) * np.uint64(0xC2B2AE3D27D4EB4F))
     mask = len(table) - 1
@@ -148,7 +152,7 @@ def number_transactions(session, txn, of_op, txn_session, txn_id):  # type: igno
     """Number the transactions in the order of their first lines. Return (their number, whether the lines of each are contiguous).
 
     session, txn         per line: the input
-    of_op                per line: gets the number of its transaction
+    txn_of_mop           per line: gets the number of its transaction
     txn_session, txn_id  per transaction: get its session and its id (ABORTED if it aborted)
 
     A session's aborted lines form one transaction until another transaction of that session follows.
@@ -162,9 +166,11 @@ def number_transactions(session, txn, of_op, txn_session, txn_id):  # type: igno
     sessions = 0
     session_table = np.full(1 << 10, -1, np.int64)  # hash table: session id -> index into the three arrays above
     for i in range(len(session)):
+        # Fast path: the line continues the transaction of the previous line.
         if i > 0 and session[i] == session[i - 1] and txn[i] == txn[i - 1]:
             of_op[i] = of_op[i - 1]
             continue
+        # Look up the session, and add it if it is new.
         slot = _find_slot(session_table, session_ids, zeros, session[i], 0)
         session_index = session_table[slot]
         if session_index < 0:
@@ -197,7 +203,7 @@ def number_transactions(session, txn, of_op, txn_session, txn_id):  # type: igno
                     if txn_id[k] != ABORTED:
                         table[_find_slot(table, txn_id, txn_session, txn_id[k], txn_session[k])] = k
         else:
-            contiguous = False
+            contiguous = False  # the transaction resumes after lines of another one
         of_op[i] = newest[session_index] = known
     return count, contiguous
 

@@ -6,7 +6,8 @@ parsed (text_kernels.py), their starts and ends are sorted together, and a row i
     enq 7 0 5       time 0: process 0 invokes enqueue 7       time 5: process 0 completes
     deq 7 2 9       time 2: process 1 invokes dequeue         time 9: process 1 completes with 7
 
-Invariant: the result equals what text_objects.py gives. That module defines the methods, and reads every file that is unusual in any way.
+Invariant: the result equals what text_objects.py gives. That module defines the methods, and reads every file with an unusual line (one
+outside the kernel's grammar).
 """
 
 from __future__ import annotations
@@ -46,9 +47,9 @@ class TextColumns(Columns):
 def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives: frozenset[str], known: bool) -> Columns | None:
     """Parse the lines from `begin` on into columns; return None if any is unusual.
 
-    methods  method name -> f
-    gives    each f that adds its value to the object
-    known    the object is a set, so results are [value, whether it was changed or present]
+    methods    method name -> f
+    adding_fs  each f that adds its value to the object
+    is_set     the object is a set, so results are [value, whether it was changed or present]
     """
     if data[-1:] != b"\n":
         return None
@@ -72,6 +73,7 @@ def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives
 
     if not all(run_in_threads(parse_piece, len(bounds) - 1)):
         return None
+    # Build tables by method number. For a set, contains_true and contains_false are one f with different results.
     fs = list(dict.fromkeys(f.partition("_")[0] if known else f for f in methods.values()))
     f_of_method = np.array([fs.index(f.partition("_")[0] if known else f) for f in methods.values()], np.int8)
     adds = np.array([f in gives for f in methods.values()])
@@ -80,6 +82,7 @@ def read_text_columns(data: bytes, begin: int, methods: Mapping[str, str], gives
     answers = np.array([(FALSE if f.endswith("_false") else TRUE) * known for f in methods.values()], np.int8)
     outputs: list[Any] = [np.empty(2 * count, dtype) for dtype in ("i1", "i1", "i8", "?", "i1", "i8")]
     rank, no_errors = np.empty(2 * count, np.int64), np.empty((0, 3), np.int64)
+    # Sort the starts and ends of all lines together. The sorted events become the rows.
     compute_sort_keys(start, end, rank)
     order = np.argsort(rank, kind="stable")
     # The rows are independent of each other, so the same number of threads fills them.

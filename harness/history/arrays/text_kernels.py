@@ -1,7 +1,7 @@
 """The kernels of text_columns.py: they parse lines of `method value start end`, and turn them into invocations and completions.
 
 A million lines are 25 MB of text, which takes Python several seconds. The grammar is that of text_objects.py, restricted to lower-case
-methods and spaces between the words. `d` and `at` follow the conventions in scan.py.
+methods and spaces between the words. `buf` is the file's bytes and `pos` a position in them (see scan.py).
 
 With n lines, event i is the start of line i and event n + i its end. An event's sort key is 4 * time + a tie-breaker, so that `key >> 2` is
 the time again. For `enq 7 0 5` the keys are 3 and 20.
@@ -38,7 +38,7 @@ def _number_at(d, at):  # type: ignore[no-untyped-def]
 def parse_text_lines(d, at, names, parts, method, value, start, end):  # type: ignore[no-untyped-def]
     """Fill `method`, `value`, `start` and `end` for each line. Return False if a line is unusual.
 
-    The name of method i is names[parts[i]:parts[i + 1]].
+    The name of method i is names[name_bounds[i]:name_bounds[i + 1]].
     """
     for i in range(len(method)):
         at, method[i] = _method_at(d, at, names, parts)
@@ -56,7 +56,10 @@ def parse_text_lines(d, at, names, parts, method, value, start, end):  # type: i
 
 @njit(cache=True, nogil=True, _nrt=False)
 def compute_sort_keys(start, end, rank):  # type: ignore[no-untyped-def]
-    """Fill `rank` with the sort key of each event. At equal times, ends come first, then instant ops (start, end), then starts."""
+    """Fill in the sort key of each event.
+
+    At equal times the order is: ends (tie-breaker 0), the starts (1) and ends (2) of ops that take no time, and then other starts (3).
+    """
     for i in range(len(start)):
         rank[i] = 4 * start[i] + (1 if start[i] == end[i] else 3)
         rank[len(start) + i] = 4 * end[i] + (2 if start[i] == end[i] else 0)
@@ -66,13 +69,15 @@ def compute_sort_keys(start, end, rank):  # type: ignore[no-untyped-def]
 def fill_rows(order, rank, method, value, of_method, adds, answers, kind, f, held, null, result, time):  # type: ignore[no-untyped-def]
     """Write one row for each event in `order`, and replace the event there by the number of its line.
 
-    rank                per event: its sort key
+    sort_key            per event
     method, value       per line
-    of_method, adds     per method: its f, and whether it adds its value to the object
-    answers             per method: the `result` of its completion, or 0
-    kind, f, ..., time  the output columns; `held` is the column `value`
+    f_of_method         per method: its f
+    method_adds         per method: whether it adds its value to the object
+    method_result       per method: the `result` of its completion, or 0
+    kind, f, ..., time  the output columns (see `Columns`); `row_value` is the column `value`
     """
     for at in range(len(order)):
+        # With n lines, the events from n on are ends. Multiplying by a boolean selects a term without a branch.
         is_end = order[at] >= len(method)
         i = order[at] - len(method) * is_end
         m = method[i]

@@ -2,14 +2,15 @@
 
 Creating a million transactions as Python objects takes a minute; as arrays they take a second. The pieces of the text are parsed in
 parallel (txn_pieces.py, txn_kernels.py), and then invocations are paired with completions. The arrays have four levels: lines,
-transactions, micro-ops and list elements. Each refers to the next by index or range. For example:
+transactions, micro-ops (the reads and writes of a transaction) and list elements. Each refers to the next by index or range. For example:
 
     line 0  invoke [["append",1,5],["r",1,null]]     transactions  call [0]  ret [1]  outcome [1]  first [0]  size [2]
     line 1  ok     [["append",1,5],["r",1,[4,5]]]    micro-ops     f [1, 0]  key [0, 0]  value [5, NULL]  length [-2, 2]
                                                      elements      [4, 5]
 
-Invariant: the arrays describe the same history that the general reader would return. The nemesis's lines are decoded by Python. With
-any other line outside the kernel's grammar the file gets no columns; nothing is repaired or guessed here.
+Invariant: the arrays describe the same history that the general (pure-Python) reader would return. The nemesis's lines are decoded by
+Python. Any other line outside the kernel's grammar is called unusual, and the file then gets no columns; nothing is repaired or guessed
+here.
 """
 
 from __future__ import annotations
@@ -134,7 +135,8 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
     if parsed is None:
         return None
     kind, process, first, count = parsed[:4]
-    # In another tool's file, the general reader would give an info without a value that of its invocation.
+    # In another tool's file, the general reader fills in the missing value of an info (kind 3) from its invocation. That is not done here,
+    # so such a file is left to it.
     if not ours and ((kind == 3) & (count < 0) & (process >= 0)).any():
         return None
     if (decoded := decode_nemesis_lines(data, parsed.line, kind, process, parsed.time, parsed.fields, edn=edn, ours=ours)) is None:
@@ -147,6 +149,7 @@ def read_txn_columns(data: bytes, begin: int, end: int | None = None, *, edn: bo
     f, key, value, start, length = parsed.mops
     if not completions_match(call, done, outcome, first, count, f, key, value):
         return None
+    # A transaction without a usable completion keeps its invocation's micro-ops, whose reads observed nothing.
     _clear_reads(np.flatnonzero(source == call), first[call], count[call], f, value, length)
     return TxnColumns(
         data, edn, kind, process, parsed.line, parsed.errors, odd_ops, call, ret, done, outcome, first[source], count[source],

@@ -1,15 +1,16 @@
 """The kernels of txn_columns.py: they parse a history of transactions into arrays in one pass.
 
-A million transactions are 300 MB of text. As Python objects they take a minute and 10 GB; as arrays, a second. Two ideas save memory:
+A million transactions are 300 MB of text. As Python objects they take a minute and 10 GB; as arrays, a second. Two ideas save memory.
 
-Lists grow only at their end, so most reads of a key are prefixes of one another. Each read is compared, as bytes, with its key's longest
-list so far. The read [1,2] after [1,2,3] stores only its length; [1,2,3,4] parses only the 4 and becomes the longest; [1,9] is stored
-separately. The longest lists are stored once, at the end. Invariant: a read with start -1 is a prefix of its key's longest list, which is
-only ever extended.
+The first is that lists grow only at their end, so most reads of a key are prefixes of one another. Each read is compared, as bytes, with
+its key's longest list so far. The read [1,2] after [1,2,3] stores only its length; [1,2,3,4] parses only the 4 and becomes the longest;
+[1,9] is stored separately. The longest lists are stored once, at the end. Invariant: a read with start -1 is a prefix of its key's longest
+list, which is only ever extended.
 
-And an ok repeats its invocation's micro-ops with the reads filled in, so it overwrites them instead of being stored too.
+The second idea concerns micro-ops, the reads and writes of a transaction. An ok repeats those of its invocation with the reads filled in,
+so it overwrites them instead of being stored too.
 
-Every line that is accepted must mean the same to the general reader, so the grammar is narrow:
+Every line that is accepted must mean the same to the general (pure-Python) reader, so the grammar is narrow:
 
     line      a map with process, type, f "txn" and value, and optionally index and time (in all lines or none), any error,
               node S, ext null and other fields; each once, in any order
@@ -17,7 +18,8 @@ Every line that is accepted must mean the same to the general reader, so the gra
     K, V      an integer of at most 18 digits, or S: a string of printable ASCII without quotes and backslashes
 
 JSON may have spaces between tokens; EDN has keywords as Elle and Jepsen write it. Any other line that may be the nemesis's gets the process
--1 and is left to the caller. `d` and `at` follow scan.py; `parse_txn_lines` describes the arrays that the kernels pass around.
+-1 and is left to the caller. `buf` is the file's bytes and `pos` a position in them (see scan.py). A text table holds interned keys or
+strings (`intern_text`). A negative code is UNUSUAL or TABLE_FULL. `parse_txn_lines` describes the arrays that the kernels pass around.
 """
 
 from __future__ import annotations
@@ -68,7 +70,7 @@ NULL_LENGTH, SCALAR = -1, -2  # in the column `length`: the value is null; it is
 MOPS, ELEMENTS, KEYS, STRINGS, ERRORS, FIELDS = range(6)  # indices in `counts`
 _INVOKE, _OK, _FAIL, _INFO = as_bytes("invoke"), as_bytes("ok"), as_bytes("fail"), as_bytes("info")
 _TXN, _APPEND = as_bytes("txn"), as_bytes("append")
-TEXT, TEXT_END, LENGTH = range(3)  # the columns of `longest`: start and end in `d`, and number of elements
+TEXT, TEXT_END, LENGTH = range(3)  # the columns of `longest`: start and end in `buf`, and number of elements
 CALL_SLOTS = 4096  # for pending invocations, by process; a collision only keeps an invocation's micro-ops in memory
 REQUIRED_FIELDS = (1 << PROCESS) | (1 << TYPE) | (1 << F) | (1 << VALUE)
 ALL_OR_NONE_FIELDS = (1 << INDEX) | (1 << TIME)  # in all lines or in none
@@ -76,7 +78,7 @@ ALL_OR_NONE_FIELDS = (1 << INDEX) | (1 << TIME)  # in all lines or in none
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _word_end(d, at, edn, text):  # type: ignore[no-untyped-def]
-    """Return the position after `text` as a keyword (EDN) or a string (JSON), or -1. The caller checks what follows."""
+    """Return the position after `word` as a keyword (EDN) or a string (JSON), or -1. The caller checks what follows."""
     if edn:
         return literal_at(d, byte_at(d, at, COLON), text)
     return byte_at(d, literal_at(d, byte_at(d, at, QUOTE), text), QUOTE)
@@ -112,7 +114,7 @@ def _parse_elements(d, at, separator, counts, elements, strings):  # type: ignor
         if separator != BLANK:
             at = skip_spaces(d, at)
         if at < 0 or at >= len(d) or counts[ELEMENTS] >= len(elements):
-            return min(at, -1), 0, False
+            return min(at, -1), 0, False  # passes TABLE_FULL on; any other failure becomes -1
         elements[counts[ELEMENTS]] = value
         counts[ELEMENTS] += 1
         if d[at] == CLOSE:
@@ -126,7 +128,8 @@ def _parse_elements(d, at, separator, counts, elements, strings):  # type: ignor
 def _parse_list(d, at, separator, counts, elements, longest, strings):  # type: ignore[no-untyped-def]
     """Parse a list after its opening bracket. Return (the position after it, the start of its elements, their number).
 
-    The start is -1 if the list is a prefix of its key's longest list of integers, which the row `longest` describes.
+    `longest` describes the longest list of integers that was read from this key so far (TEXT, TEXT_END, LENGTH). The returned start is -1
+    if this list is a prefix of that one, or has just replaced it.
     """
     if at < len(d) and d[at] == CLOSE:
         return at + 1, 0, 0
@@ -144,11 +147,12 @@ def _parse_list(d, at, separator, counts, elements, longest, strings):  # type: 
     # If the list extends the longest one, parse only the new elements. Otherwise store all of them.
     start, grows = counts[ELEMENTS], size == 0 or (same == size and d[at + same] == separator)
     begin = at + size + 1 if grows and size > 0 else at
+    # This runs at most twice; the second round stores a list that turned out to contain strings.
     while True:
         past, length, all_integers = _parse_elements(d, begin, separator, counts, elements, strings)
         if past < 0 or not grows:
             return past, start, length
-        counts[ELEMENTS] = start  # discard them: the longest list is stored at the end
+        counts[ELEMENTS] = start  # discard them: `parse_txn_lines` stores the longest lists last
         if all_integers:
             longest[TEXT], longest[TEXT_END] = at, past - 1
             longest[LENGTH] += length
@@ -171,6 +175,7 @@ def _parse_micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type:
     m = counts[MOPS]
     if m >= len(fs) or at + 3 >= len(d):
         return -1
+    # The name. The position is at its opening quote or colon, so the next byte tells r, w and append apart.
     if d[at + 1] == 114:  # r
         f, at = READ, at + (2 if edn else 3)
         if not edn and d[at - 1] != QUOTE:
@@ -181,6 +186,7 @@ def _parse_micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type:
             return -1
     else:
         f, at = APPEND, _word_end(d, at, edn, _APPEND)
+    # The key, which is interned by its text.
     begin = at = _skip_separator(d, at, edn)
     if at < 0 or at >= len(d):
         return -1
@@ -193,6 +199,7 @@ def _parse_micro_op(d, at, edn, counts, mops, keys, strings, elements):  # type:
     number = intern_text(d, begin, end, table, starts, ends, counts[KEYS])
     if number == counts[KEYS]:
         counts[KEYS] += 1
+    # The value: a list (reads only), null (not for appends), or else an integer or string.
     fs[m], key[m], value[m], start[m], length[m] = f, number, NULL, 0, NULL_LENGTH
     if d[at] == OPEN and f == READ:
         at, start[m], length[m] = _parse_list(d, at + 1, separator, counts, elements, longest[number], strings)
@@ -245,16 +252,21 @@ def _parse_type(d, at, edn):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _parse_line(d, at, edn, row, clock, counts, mops, keys, strings, elements):  # type: ignore[no-untyped-def]
-    """Parse one line into `row`, and its time into clock[0]. Return the position after it, or a negative code.
+    """Parse one line into `parsed`, and its time into line_time[0]. Return the position after it, or a negative code.
 
-    `row` is: 0 type, 1 process, 2 first micro-op, 3 their number (-1: null), 4 and 5 start and end of the error, 6 field bits, 7 index.
+    The entries of `parsed` are:
+
+        0  type       2  first micro-op             4, 5  start and end (0: none) of the error    7  index
+        1  process    3  their number (-1: null)    6     bit set of the line's fields
     """
     seen = others = 0
     row[5] = 0
     opened = opening_end(d, at, edn)
+    # At the top of the loop, `pos` is at the byte before a field: the opening brace or the separator.
     at = opened - 1
     while at >= 0:
         at, field = field_at(d, at + 1, edn)
+        # A known field may occur only once. All unknown fields share the bit OTHER, so that one may repeat.
         if at < 0 or at >= len(d) or (seen & (1 << field) and field != OTHER):
             return -1
         seen |= 1 << field
@@ -283,6 +295,7 @@ def _parse_line(d, at, edn, row, clock, counts, mops, keys, strings, elements): 
         elif field == KEY:
             return -1
         else:
+            # Error, node or ext. All may be null; an error may be any value, and a node a plain string.
             past = null_at(d, at, edn)
             if past < 0 and field == ERROR:
                 past = any_value_end(d, at, edn)
@@ -292,13 +305,14 @@ def _parse_line(d, at, edn, row, clock, counts, mops, keys, strings, elements): 
             at = past
         if at < 0:
             return TABLE_FULL if at == TABLE_FULL else -1
+        # After the field's value, either the map closes or a separator follows.
         at = at if edn else skip_spaces(d, at)
         if byte_at(d, at, BRACE_END) >= 0:
             row[6] = seen
             return closing_end(d, at, edn, opened, others) if seen & REQUIRED_FIELDS == REQUIRED_FIELDS else -1
         if byte_at(d, at, COMMA) < 0 or (edn and byte_at(d, at + 1, BLANK) < 0):
             return -1
-        at += edn
+        at += edn  # skip the space after EDN's comma
     return -1
 
 
@@ -330,6 +344,7 @@ def _repeats_writes(invoked_at, completed_at, size, f, key, value):  # type: ign
 def _replace_call(i, calls, kind, process, first, count, counts, mops):  # type: ignore[no-untyped-def]
     """Remember line i if it is an invocation. If it is an ok that matches its invocation, move its micro-ops over those."""
     f, key, value, start, length = mops
+    # Take the process's pending invocation from its slot. Processes can share a slot, so the process is compared below.
     slot = process[i] & (len(calls) - 1)
     call, calls[slot] = calls[slot], i if kind[i] == 0 else -1
     if kind[i] != 1 or call < 0 or process[call] != process[i] or count[call] != count[i] or count[i] <= 0:
@@ -354,10 +369,12 @@ def _parse_lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops,
             counts[MOPS] = mops_before  # undo the partly parsed line
             if past == TABLE_FULL:
                 return i, TABLE_FULL
+            # The line is outside the grammar. If it may be the nemesis's, mark it with process -1 for the caller to decode.
             past = nemesis_line_end(d, line[i])
             if past < 0:
                 return i, UNUSUAL
             kind[i], process[i], first[i], count[i] = 0, -1, mops_before, 0
+        # An index must equal the line's position, and index and time must be in all lines or in none.
         elif (row[6] & (1 << INDEX) and row[7] != base + i) or (counts[FIELDS] and (row[6] ^ counts[FIELDS]) & ALL_OR_NONE_FIELDS):
             return i, UNUSUAL
         else:
@@ -381,14 +398,18 @@ def _parse_lines(d, i, edn, base, rows, errors, row, clock, calls, counts, mops,
 
 @njit(cache=True, nogil=True)
 def parse_txn_lines(d, edn, base, stored, rows, errors, counts, mops, elements, size):  # type: ignore[no-untyped-def]
-    """Parse one piece. Return (whether all lines are in the grammar, starts and ends of the keys, starts and ends of the strings).
+    """Parse one piece (a range of lines).
 
-    base, stored  where the piece's first line and first element are among those of all pieces
-    rows          per line: kind, process, first micro-op, their number, start in `d` (the caller sets the first), time (unless empty)
-    errors        gets (line, start, end) of each error
-    counts        zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS and ERRORS, and the bit set of FIELDS
-    mops          per micro-op: f, key, value, start, length, as in TxnColumns; `elements` gets the elements of lists
-    size          the initial capacity of the text tables, a power of two
+    Return (whether all lines are in the grammar, starts and ends in `buf` of the keys, starts and ends of the strings).
+
+    first_line     the position of the piece's first line in the whole history
+    first_element  where the piece's `elements` begin in the array of all pieces
+    columns        per line: kind, process, first micro-op, their number, start in `buf` (the caller sets the first), time (unless empty)
+    errors         gets (line, start, end) of each error
+    counts         zeros; gets the totals at MOPS, ELEMENTS, KEYS, STRINGS and ERRORS, and the bit set of FIELDS
+    mops           per micro-op: f, key, value, start, length, as in TxnColumns
+    elements       gets the elements of lists
+    capacity       the initial capacity of the text tables, a power of two
     """
     # Two tables for `intern_text`: (table, starts, ends). `keys` also has each key's longest list.
     keys = (np.full(2 * size, -1, np.int64), np.empty(size, np.int64), np.empty(size, np.int64), np.zeros((size, 3), np.int64))
@@ -421,8 +442,13 @@ def parse_txn_lines(d, edn, base, stored, rows, errors, counts, mops, elements, 
 def pair_txn_lines(kind, process, count, open_, call, ret, done, outcome, source, never):  # type: ignore[no-untyped-def]
     """Pair lines into transactions. Return their number, or -1 if the lines do not pair up or a needed value is null.
 
-    This fills call, ret, done and outcome (see TxnColumns), and `source`: the line whose micro-ops count. `count` is the number of
-    micro-ops per line, and open_[p] the pending transaction of process p, -1 at first. Kinds are 0 invoke, 1 ok, 2 fail, 3 info.
+    kind, process                 per line; kinds are 0 invoke, 1 ok, 2 fail, 3 info
+    line_mop_count                per line: the number of its micro-ops; -1 if its value is null
+    pending_txn                   per process: its pending transaction; -1 at first
+    invoke_line, completion_line  per transaction: get its two lines; -1 without a completion
+    ended_by                      per transaction: gets the line of its ok or fail, or else the value `never`
+    outcome                       per transaction: gets the kind of its completion
+    source_line                   per transaction: gets the line whose micro-ops represent it
     """
     n = 0
     for i in range(len(kind)):
@@ -434,6 +460,7 @@ def pair_txn_lines(kind, process, count, open_, call, ret, done, outcome, source
             if t >= 0:
                 return -1
             open_[p] = n
+            # Until it completes, a transaction counts as info and has the micro-ops of its invocation.
             call[n], ret[n], done[n], outcome[n], source[n] = i, never, -1, 3, i
             n += 1
             continue
@@ -441,8 +468,10 @@ def pair_txn_lines(kind, process, count, open_, call, ret, done, outcome, source
             return -1
         open_[p] = -1
         done[t], outcome[t] = i, kind[i]
+        # After an info the transaction may still take effect, so only an ok or a fail ends it.
         if kind[i] != 3:
             ret[t] = i
+        # An ok, or an info with a value, supplies the micro-ops.
         if kind[i] == 1 or (kind[i] == 3 and count[i] >= 0):
             source[t] = i
     for t in range(n):
@@ -466,6 +495,7 @@ def completions_match(call, done, outcome, first, count, f, key, value):  # type
             continue
         invoked_at, completed_at, size = first[call[t]], first[done[t]], max(0, count[call[t]])
         both = min(size, count[done[t]])
+        # If both share their micro-ops, `_replace_call` has compared them already.
         if invoked_at != completed_at and not _repeats_writes(invoked_at, completed_at, both, f, key, value):
             return False
         # A shorter completion may lack only reads, and writes without a value.

@@ -1,10 +1,12 @@
 """Parses the pieces of a large history of transactions in parallel, and merges the results.
 
-Parsing is half the time of a check. The number of micro-ops in a piece is not known in advance, so each piece gets a worst-case share of
-the arrays: the piece at byte b writes micro-ops from b // 8 on and elements from b // 2 on. Unused parts take no memory.
+A piece is a range of whole lines (pieces.py). Parsing is half the time of a check. The number of micro-ops in a piece is not known in
+advance, so each piece gets a worst-case share of the arrays: the piece at byte b writes micro-ops from b // 8 on and elements from b // 2
+on. Unused parts take no memory.
 
-Each piece numbers its keys and strings independently, and shares lists only within itself. Merging renumbers them, and moves the micro-ops
-together. Elements stay where they are, since reads refer to them by absolute position.
+Each piece numbers its keys and strings independently, and stores a read as a prefix of another (txn_kernels.py) only within itself. Merging
+renumbers the keys and strings, and closes the gaps between the pieces' micro-ops. Elements stay where they are, since reads refer to them
+by absolute position.
 """
 
 from __future__ import annotations
@@ -89,6 +91,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
         here, at, past = slice(first_lines[number], first_lines[number + 1]), bounds[number] - begin, bounds[number + 1] - begin
         errors, counts = np.empty((here.stop - here.start, 3), np.int64), np.zeros(FIELDS + 1, np.int64)
         rows = (kind[here], process[here], first[here], count[here], line[here.start : here.stop + 1], time[here])
+        # This piece's worst-case shares of the arrays. They cannot overlap those of other pieces.
         own = tuple(column[at // 8 : past // 8] for column in mops), elements[at // 2 : past // 2]
         in_grammar, *texts = parse_txn_lines(
             np.frombuffer(data, np.uint8)[: begin + past], edn, here.start, at // 2, rows, errors, counts, *own, 1024
@@ -98,6 +101,7 @@ def parse_txn_pieces(data: bytes, begin: int, end: int, edn: bool) -> ParsedTxns
         return _Piece(here, *taken, keys, strings, errors[: counts[ERRORS]], int(counts[FIELDS])) if in_grammar else None
 
     found = [piece for piece in run_in_threads(parse_piece, len(bounds) - 1) if piece is not None]
+    # A piece without fields has only lines of the nemesis, and so cannot disagree.
     if len(found) < len(bounds) - 1 or len({piece.fields & ALL_OR_NONE_FIELDS for piece in found if piece.fields}) != 1:
         return None
     errors, fields = np.concatenate([piece.errors for piece in found]), reduce(or_, (piece.fields for piece in found))
@@ -121,9 +125,11 @@ def _merge_pieces(
         _, key, value, _, _ = (column[piece.mops] for column in mops)
         key[:] = key_numbers.astype(np.int32)[key]
         first[piece.lines] += mop_count  # these were relative to the piece
+        # Strings are stored as STRING + the piece's own number, both in values and in list elements.
         for values in (value, elements[piece.elements]) if len(string_numbers) else ():
             at = np.flatnonzero(values >= STRING)
             values[at] = string_numbers[values[at] - STRING] + STRING
+        # Move the piece's micro-ops down to follow the previous piece's. After the last piece, free the rest.
         for column in mops:
             column[mop_count : mop_count + len(key)] = column[piece.mops]
             if piece is found[-1]:

@@ -10,8 +10,8 @@ Invariant: the output equals what write_edn.py writes in Python. The input must 
 in order, without spaces, and a final newline. Unusual lines (a named process, an escape that EDN lacks, micro-ops mixed with other values)
 are left to write_edn.py.
 
-`d` and `at` follow the conventions in scan.py. `out` is the output buffer, and `to` the position at which to write. The `_write_*` kernels
-return the new (at, to), where `at` is -1 if the line is unusual.
+`buf` is the JSON and `pos` a position in it (see scan.py). `out` is the output buffer, and `out_pos` the position at which to write. The
+`_write_*` kernels return the new (pos, out_pos), where `pos` is -1 if the line is unusual.
 """
 
 from __future__ import annotations
@@ -39,6 +39,7 @@ _INDEX, _TIME, _PROCESS, _TYPE, _F, _VALUE = (
     as_bytes(text) for text in ('{"index":', ',"time":', ',"process":', ',"type":"', '","f":"', '","value":')
 )
 _ERROR, _NODE, _EXT, _NULL, _NIL = (as_bytes(text) for text in (',"error":', ',"node":', ',"ext":', "null", "nil"))
+# The _TO_ constants are the EDN that replaces the JSON above.
 _TO_INDEX, _TO_TIME, _TO_TYPE, _TO_PROCESS, _TO_F, _TO_VALUE = (
     as_bytes(text) for text in ("{:index ", ", :time ", ", :type :", ", :process ", ", :f :", ", :value ")
 )
@@ -50,6 +51,7 @@ _KEYWORD_PUNCTUATION = as_bytes("*+!?<>=_.-")
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _put(out, to, text):  # type: ignore[no-untyped-def]
+    """Write the constant `text` to `out`, and return the new output position."""
     for j in range(len(text)):
         out[to + j] = text[j]
     return to + len(text)
@@ -57,6 +59,7 @@ def _put(out, to, text):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _copy(d, begin, end, out, to):  # type: ignore[no-untyped-def]
+    """Copy buf[begin:end] to `out`, and return the new output position."""
     for j in range(begin, end):
         out[to + j - begin] = d[j]
     return to + end - begin
@@ -79,9 +82,9 @@ def _string_end(d, at):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _is_keyword(d, begin, end, dots):  # type: ignore[no-untyped-def]
-    """Return whether d[begin:end] can be written as a keyword.
+    """Return whether buf[begin:end] can be written as a keyword.
 
-    With `dots` (the name of an op) it may contain dots and must begin with a letter. Without (a map key) it may begin with punctuation.
+    The name of an op may contain dots and must begin with a letter. A map key may begin with punctuation, but has no dots.
     """
     for j in range(begin, end):
         if 97 <= (d[j] | 32) <= 122 or (j > begin and ZERO <= d[j] <= NINE):  # a letter (| 32 lower-cases it), or a digit
@@ -96,7 +99,7 @@ def _is_keyword(d, begin, end, dots):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _micro_op_name_end(d, at):  # type: ignore[no-untyped-def]
-    """Return the position after the closing quote if the name of a micro-op is at `at`, or -1."""
+    """Return the position after the closing quote if the name of a micro-op is at `pos`, or -1."""
     begin = 0
     for j in range(len(_MICRO_OP_NAMES)):
         if _MICRO_OP_NAMES[j] == QUOTE:
@@ -112,6 +115,7 @@ def _write_key(d, at, out, to):  # type: ignore[no-untyped-def]
     end = _string_end(d, at)
     if end < 0 or end >= len(d) or d[end] != COLON:
         return -1, to
+    # JSON keys are always strings. One that is entirely an integer is written as a number again.
     past, _ = integer_at(d, at + 1)
     if past == end - 1:
         to = _copy(d, at + 1, past, out, to)
@@ -158,11 +162,13 @@ def _write_opening(d, at, out, to, micro):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _write_value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
-    """Write any value. With `micro` it is a list of micro-ops, whose names become keywords."""
-    depth, maps = 0, 0  # `maps` is a stack with one bit per open container: whether it is a map
+    """Write any value. With `has_micro_ops` it is a list of micro-ops, whose names become keywords."""
+    depth, maps = 0, 0  # a stack with one bit per open container: whether it is a map
     while True:
+        # In a list of micro-ops, every item (depth 1) must be a non-empty list.
         if depth > MAX_DEPTH or (micro and depth == 1 and (d[at] != OPEN or d[at + 1] == CLOSE)):
             return -1, to
+        # A non-empty container is pushed, and the loop continues at its first value.
         if (d[at] == OPEN and d[at + 1] != CLOSE) or (d[at] == BRACE and d[at + 1] != BRACE_END):
             maps = (maps << 1) | (d[at] == BRACE)
             at, to = _write_opening(d, at, out, to, micro and depth == 1)
@@ -196,7 +202,7 @@ def _write_value(d, at, out, to, micro):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _write_optional_field(d, at, name, out, to, to_name):  # type: ignore[no-untyped-def]
-    """Write the field `name` as `to_name`, unless its value is null."""
+    """Write the field `json_name` as `edn_name`, unless its value is null."""
     at = literal_at(d, at, name)
     if at < 0:
         return -1, to
@@ -258,6 +264,7 @@ def _write_line(d, at, tuples, out, to):  # type: ignore[no-untyped-def]
     if tuples:
         at, to = _write_keyed_value(d, at, out, to)
     else:
+        # The value counts as a list of micro-ops if it begins with [[" and the name of one.
         micro = d[at] == OPEN and d[at + 1] == OPEN and d[at + 2] == QUOTE and _micro_op_name_end(d, at + 3) >= 0
         at, to = _write_value(d, at, out, to, micro)
     if at >= 0:
@@ -277,12 +284,14 @@ def _write_line(d, at, tuples, out, to):  # type: ignore[no-untyped-def]
 def rewrite_json_as_edn(d, tuples, out, ends):  # type: ignore[no-untyped-def]
     """Translate all lines into `out` and return their number.
 
-    `ends[i]` is the output position after line i. A line that is left to write_edn.py has no output, so it ends where the previous one did.
+    `line_ends[i]` is the output position after line i. A line that is left to write_edn.py has no output, so it ends where the previous one
+    did.
     """
     at = to = i = 0
     while at < len(d):
         past, end = _write_line(d, at, tuples, out, to)
         if past < 0:
+            # Discard the partial output and skip the line.
             past, end = at, to
             while d[past] != NEWLINE:
                 past += 1

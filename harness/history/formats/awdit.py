@@ -32,7 +32,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
+    """Return the history as columns, or None if the array reader does not accept a line. `data` is bytes or a memory map."""
     from splitbrain.harness.history.arrays.session_columns import read_awdit
 
     return read_awdit(data, lambda: read_lines(path, normalize_text(path, data[:])))

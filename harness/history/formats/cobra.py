@@ -65,6 +65,7 @@ def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
         txns += _parse_session(log, content, session, writers, claims)
     if not txns:
         raise HistoryError(f"{path} has no transaction in its logs", way_out=_HINT)
+    # A read may name a write in another log, so reads are compared with their writers only after all logs are parsed.
     for writer, write_id, mop in claims:
         if writers.get(write_id, writer) != writer:
             mop[2] = [writer, write_id]  # a value that was never written: that transaction has no such write
@@ -74,8 +75,9 @@ def read_logs(path: Path, logs: Sequence[tuple[int, Path, bytes]]) -> History:
 def _parse_session(
     log: Path, data: bytes, session: int, writers: dict[int, int], claims: list[tuple[int, int, list[object]]]
 ) -> list[SessionTxn]:
+    """Return the transactions in one log, and add its writes to `writers` and its reads to `named_writes` (see `read_logs`)."""
     txns: list[SessionTxn] = []
-    at, open_ = 0, -1
+    at, open_ = 0, -1  # the id of the open transaction; -1 between transactions
     while at < len(data):
         fields = _FIELDS.get(data[at])
         if fields is None:

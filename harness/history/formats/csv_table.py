@@ -65,6 +65,7 @@ def read(path: Path, data: bytes) -> History:
     if found is None:
         raise HistoryError(f"{path} has no row with the names of its columns", way_out="name them: index,time,process,type,f,value")
     above, delimiter = found
+    # Semicolons between cells suggest a decimal comma, unless some cell clearly has a decimal point.
     integer_pattern = _FORMATTED_INTEGER["," if delimiter == ";" and not _HAS_POINT.search(text) else "."]
     import csv  # imported here and below, since this module is loaded for every EDN file
     import io
@@ -88,6 +89,7 @@ def read(path: Path, data: bytes) -> History:
                     raws.append(_parse_row({name: row[i].strip() for i, name in known if i < len(row)}, integer_pattern))
             begin = rows.line_num + 1
     except (csv.Error, ValueError, msgspec.ValidationError) as error:
+        # Only a last line without a newline can be truncated. Any other invalid row is an error.
         if begin != last or not raws:
             raise HistoryError(f"{path}, line {begin}: not an operation: {error}", way_out="fix or remove that row") from error
         notes.append(f"the last line ({last}) is incomplete and was dropped")
@@ -110,12 +112,16 @@ def _normalize_times(path: Path, raws: Sequence[RawOp], delimiter: str) -> None:
         return  # dates, or other notations
     texts = [time.replace(".", "").replace(",", ".") if comma else time.replace(",", "") for _, time in timed]
     seconds = any("." in text.rstrip("0").rstrip(".") for text in texts)  # a spreadsheet writes 5.00 as 5
+    # If any time has a fraction, give all a decimal point: that is how raw_ops.py recognises seconds.
     for (raw, _), text in zip(timed, texts, strict=True):
         raw.time = f"{text}.0" if seconds and "." not in text else text
 
 
 def _parse_row(cells: dict[str, Any], integer_pattern: re.Pattern[str]) -> RawOp:
-    """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid."""
+    """Convert a row's cells into an operation. Raise ValueError or msgspec.ValidationError if it is invalid.
+
+    `cells` maps column names to their texts, and is modified.
+    """
     if not cells.get("type"):
         raise ValueError("it has no type")
     for name, cell in cells.items():
@@ -142,6 +148,7 @@ def _parse_cell(cell: str) -> Any:
         return None
     if cell.lower() in _BOOLEANS:
         return _BOOLEANS[cell.lower()]
+    # Try JSON first. Python and EDN are tried only if the cell begins like one of their collections, strings or keywords.
     for parse in (loads, parse_python_value, _parse_edn) if cell[0] in "[{(#:\"'" else (loads,):
         try:
             return _normalize_value(parse(cell))

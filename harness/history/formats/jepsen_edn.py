@@ -43,7 +43,7 @@ def recognises(head: bytes) -> bool:
 
 
 def read(path: Path, data: bytes, arrays: bool = True) -> History:
-    """Return the history. If it is large and has no unusual line, it has columns and its ops are decoded on demand."""
+    """Return the history. If it is large and an array reader accepts all its lines, it has columns and its ops are decoded on demand."""
     header: dict[str, Any] = {}
     if data.startswith(HEADER):  # our own comment that names the model, if the operations do not show it
         first, _, data = data.partition(NEWLINE)
@@ -73,16 +73,18 @@ def read_every_op(path: Path, data: bytes) -> History:
 def _find_complete_end(data: bytes) -> int:
     """Return the start of the last line if it is a truncated operation, else the length of the text."""
     start = data.rfind(NEWLINE) + 1
+    # Consider only a last line that begins an operation and follows a complete one.
     if data[start : start + 1] not in (b"{", b"#") or not data[max(0, start - SAMPLE_BYTES) : start].rstrip().endswith(b"}"):
         return len(data)
     try:
         return len(data) if any(isinstance(value, dict) for value in parse_edn_values(data[start:])) else start
     except EdnError as error:
+        # It is truncated if the unfinished form is the line's own map, which may come after a record's tag.
         return start if error.torn in (0, len(RECORD_PREFIX) - 1) else len(data)
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """Return the history with columns, or None if it is small or a line is unusual. `data` is bytes or a memory map."""
+    """Return the history with columns, or None if it is small or an array reader does not accept it. `data` is bytes or a memory map."""
     if len(data) < MIN_TXN_COLUMN_BYTES or (data[:2] != b"{:" and data[: len(RECORD_PREFIX)] != RECORD_PREFIX):
         return None
 
@@ -106,6 +108,7 @@ def read_large(path: Path, data: bytes) -> History | None:
 def _parse_ops(path: Path, data: bytes) -> History:
     """Parse all operations. Raise HistoryError, with the line or operation number, for an invalid one."""
     check_fits_as_objects(path, data)
+    # Three ways, fastest first: rewrite as JSON in Python, rewrite as JSON with a kernel, or run the full parser.
     rewritten = rewrite_as_json(data) if data[:2] == b"{:" and len(data) < MAX_PYTHON_REWRITE_BYTES else None
     if rewritten is not None:
         try:
@@ -155,9 +158,14 @@ def _parse_items(path: Path, data: bytes, notes: list[str]) -> list[Any]:
 
 
 def _parse_before_truncation(data: bytes, torn: int) -> tuple[list[Any], int]:
-    """Return (the values before the truncated operation, its start), or ([], 0) if the error is not a truncation."""
+    """Return (the values before the truncated operation, its start), or ([], 0) if the error is not a truncation.
+
+    `truncated_at` is `EdnError.torn`: the start of the unfinished top-level form, or -1.
+    """
     if torn < 0:
         return [], 0
+    # If all operations are in one vector, the unfinished form is that vector: cut it before its last operation and close
+    # it.
     in_vector = data[torn : torn + 1] == b"["
     last = max((match.end() - 1 for match in OP_START.finditer(data, torn)), default=torn)
     if (last != torn and not in_vector) or data.find(NEWLINE, last) == len(data) - 1:  # a complete line is invalid, not cut off

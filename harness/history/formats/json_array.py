@@ -28,7 +28,7 @@ def recognises(head: bytes) -> bool:
 
 
 def read(path: Path, data: bytes) -> History:
-    """Return the history. Of a truncated array, return the complete operations, with a note."""
+    """Return the history. If the array is truncated, return its complete operations, with a note."""
     check_fits_as_objects(path, data)
     with contextlib.suppress(msgspec.DecodeError, UnicodeDecodeError):
         return History(convert_raw_ops(path, _ARRAY.decode(data), 0))
@@ -63,6 +63,7 @@ def _close_truncated_array(data: bytes) -> bytes:
     if data.endswith(b"\n") or not is_truncated_json(data):
         return b""
     end = len(data)
+    # A closing brace may belong to a nested object, so try each from the end until the closed array is valid JSON.
     for _ in range(MAX_REPAIR_ATTEMPTS):
         end = data.rfind(b"}", 0, end)
         if end < 0:

@@ -51,7 +51,7 @@ def recognises(head: bytes) -> bool:
 
 
 def read(path: Path, data: bytes) -> History:
-    """Return the history. If it is large and has no unusual line, it has columns and its ops are decoded on demand."""
+    """Return the history. If it is large and an array reader accepts all its lines, it has columns and its ops are decoded on demand."""
     if len(data) >= min(MIN_COLUMN_BYTES, LARGE_TXNS):
         history = read_large(path, data)
         if history is not None:
@@ -65,7 +65,7 @@ def read_every_op(path: Path, data: bytes) -> History:
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """Return the history with columns, or None if a line is unusual. `data` is bytes or a memory map."""
+    """Return the history with columns, or None if no array reader accepts it. `data` is bytes or a memory map."""
     header: dict[str, Any] = {}
     begin = 0
     if b'"splitbrain"' in data[:40]:
@@ -85,8 +85,10 @@ def read_large(path: Path, data: bytes) -> History | None:
         history.lines = lines
         return history
     last, end = find_last_line(data)
+    # The last line is truncated if it has no newline, begins an object, and is not complete JSON.
     truncated = data.find(b"\n", end) < 0 and last > begin and data[last : last + 1] == b"{" and not _is_json(data[last:end].rstrip(b","))
-    # in a truncated file, the general reader fills in missing values even if it is ours
+    # `ours` means that Splitbrain wrote the file, so no missing values are filled in. But `_read_lines` fills them in for any truncated
+    # file, and both readers must agree.
     end, ours = last if truncated else end, bool(header) and not truncated
     if (columns := read_columns(data, begin, end, ours=ours) if len(data) >= MIN_COLUMN_BYTES else None) is not None:
         if "run" in header and columns.odd:  # the checkers of a run's faults need every op as an object
@@ -105,6 +107,7 @@ def read_large(path: Path, data: bytes) -> History | None:
 
 
 def _read_long_run(data: bytes, begin: int, header: dict[str, Any]) -> RunLines | None:
+    """Return the arrays of run_lines.py if the file is a long run of our own, else None."""
     if "run" not in header or len(data) < MIN_LONG_RUN_BYTES:
         return None
     from splitbrain.harness.history.arrays.run_lines import read_run_lines
@@ -116,7 +119,7 @@ def _read_lines(path: Path, data: bytes) -> History:
     check_fits_as_objects(path, data)
     header: dict[str, Any] = {}
     notes: list[str] = []
-    # it matches the empty string too
+    # Skip leading blank lines, but count them for error messages. `_BLANK` always matches, so the result is never None.
     offset = data.count(b"\n", 0, begin) if (begin := len(_BLANK.match(data)[0])) else 0  # type: ignore[index]
     data = data[begin:] if begin else data
     line_end = data.find(b"\n")
@@ -139,11 +142,15 @@ def _read_lines(path: Path, data: bytes) -> History:
 
 
 def _decode_lines(path: Path, data: bytes, offset: int, ours: bool, notes: list[str]) -> list[RawOp]:
-    """Decode line by line, in order to report which line is invalid. Only the last line may be incomplete."""
+    """Decode line by line, in order to report which line is invalid. Only the last line may be incomplete.
+
+    `lines_before` is the number of lines of the file before `data`. `ours` means that the file has Splitbrain's header.
+    """
     lines = data.split(b"\n")
     raws = []
     last = max((i for i, line in enumerate(lines) if line.strip()), default=-1)
     first = next((line for line in lines if line.strip()), b"")
+    # The first line selects the decoder: Python dicts, JSON with standard field names, or JSON with other spellings.
     decode = (
         _decode_python if first.lstrip().startswith(b"{'") else LOOSE_DECODER.decode if _has_standard_names(first) else _decode_any_spelling
     )

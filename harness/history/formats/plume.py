@@ -1,8 +1,8 @@
 """The text format of Plume and IsoVista: one line per micro-op, `r(key,value,session,txn)` or `w(key,value,session,txn)`.
 
-PolySI and AWDIT's benchmarks use it too. A txn of -1 marks an aborted transaction; a session's consecutive lines with it belong together.
-Keys are initially 0, unless the history writes 0 to them. IsoVista writes the initial values in transaction 0, alone in session 0. That
-transaction precedes all others if the file begins with it and it writes every key of the file.
+PolySI and AWDIT's benchmarks use it too. A txn of -1 marks an aborted transaction; consecutive such lines of one session form one
+transaction. Keys are initially 0, unless the history writes 0 to them. IsoVista writes the initial values in transaction 0, alone in
+session 0. That transaction precedes all others if the file begins with it and it writes every key of the file.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """Return the history as columns, or None if a line is unusual. `data` is bytes or a memory map."""
+    """Return the history as columns, or None if the array reader does not accept a line. `data` is bytes or a memory map."""
     from splitbrain.harness.history.arrays.session_columns import read_plume
 
     return read_plume(data, lambda: read_lines(path, normalize_text(path, data[:])))

@@ -40,7 +40,7 @@ TIMED_OUT = "timed-out"
 
 
 class _Line(NamedTuple):
-    """A line's number, its text without the logger's prefix, and its date. `must` is True if it can only be an operation."""
+    """A line's number, its text without the logger's prefix, and its date. With `must`, any text but an operation is an error."""
 
     number: int
     text: str

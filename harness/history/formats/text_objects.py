@@ -69,7 +69,7 @@ def read(path: Path, data: bytes) -> History:
 
 
 def read_large(path: Path, data: bytes) -> History | None:
-    """Return the history with columns, or None if a line is unusual. `data` is bytes or a memory map."""
+    """Return the history with columns, or None if the array reader does not accept a line. `data` is bytes or a memory map."""
     from splitbrain.harness.history.arrays.text_columns import read_text_columns
 
     match = _HEADER.match(data)
@@ -145,6 +145,7 @@ def _iter_events(path: Path, lines: list[_Line]) -> Iterator[tuple[int, int, str
     open_: set[int] = set()
     for time, rank, number in events:
         line = lines[number]
+        # The odd tie-breakers are those of starts.
         if rank in (1, 3):
             if line.process in open_:
                 message = f"{path}: process {line.process} starts {line.f} at {time} while its previous operation is pending"

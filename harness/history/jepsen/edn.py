@@ -6,6 +6,8 @@ cannot overflow Python's.
 
 Most published histories are EDN, and no maintained parser reads a 50 MB file in seconds or says where a truncated file breaks off.
 
+A form is one value of any kind, and an atom is a number, keyword, symbol, boolean or nil.
+
 Source: the EDN format description (github.com/edn-format/edn), limited to what histories use, and Clojure's printing extensions.
 """
 
@@ -65,9 +67,11 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
     position, discard, space = 0, list[int](), ""
     while (match := TOKEN.match(data, position)) is not None:
         start, position, kind = position, match.end(), match.lastgroup
+        # Whitespace and comments match no group. Tags are ignored, so a tagged value reads as the value itself.
         if kind is None or kind == "tag":
             continue
         text = match.group(kind)
+        # The prefix of a namespaced map (`#:account`) applies to the form that opens next.
         if kind == "space":
             space = text.decode(errors="replace").lstrip("#:")
             continue
@@ -89,12 +93,14 @@ def iter_forms(data: bytes) -> Iterator[tuple[int, int, Any]]:
             value = parse_atom(kind, text, start)
             if stack and stack[-1].space and text[:1] == b":" and len(stack[-1].items) % 2 == 0:
                 value = _qualify_key(value, stack[-1].space)
+        # A value is complete. It is dropped, added to the enclosing form, or yielded if it is at the top level.
         if discard and discard[-1] == len(stack):
             discard.pop()
         elif stack:
             stack[-1].items.append(value)
         else:
             yield start, position, value
+    # No token matches here. At a quote inside a form, that means a string without an end, so the text is truncated.
     if position < len(data):
         raise EdnError("something that is not EDN", position, stack[0].start if stack and data[position] == ord('"') else -1)
     if stack:
@@ -113,6 +119,7 @@ def make_set(items: list[Any]) -> list[Any]:
 
 
 def _sort_key(value: Any) -> tuple[Any, ...]:
+    """Return a key that orders values of mixed types: nil, booleans, numbers, strings, lists, maps."""
     if isinstance(value, list):
         return 4, list(map(_sort_key, value))
     if isinstance(value, dict):
@@ -127,6 +134,7 @@ def make_map(items: list[Any], start: int) -> dict[str, Any]:
     if len(items) % 2:
         raise EdnError("a map with a key but no value", start)
     names = items[::2]
+    # Fast path: all keys are strings, and none repeats.
     mapping: dict[str, Any] = dict(zip(names, items[1::2], strict=True)) if set(map(type, names)) == {str} else {}
     if 2 * len(mapping) == len(items):
         return mapping
@@ -211,6 +219,7 @@ def _unescape(match: re.Match[str]) -> str:
     return chr(int(name[1:], 16)) if len(name) == 5 else _ESCAPES.get(name, name)
 
 
+# For `rewrite_as_json`. A fragment is a run of map keys with any keyword values, or the opening of a micro-op (`[:r `).
 _NAME = rb"[A-Za-z][A-Za-z0-9*+!?<>=_-]*"
 _FRAGMENT = re.compile(rb"(?:(?:\{|, ):%s (?::%s(?=[,}]))?)+|\[:%s[ \]]" % (_NAME, _NAME, _NAME))
 _KEY = re.compile(rb"(\{|, ):(%s) " % _NAME)
@@ -240,8 +249,10 @@ def rewrite_as_json(data: bytes) -> bytes | None:
         return None
     if words and find_ambiguous_strings({word[1:-1] for word in words}, b"\n".join(fragments)):
         return None
+    # Longest first, since one fragment may contain another.
     for fragment in sorted(fragments, key=len, reverse=True):
         data = data.replace(fragment, _KEYWORD.sub(rb'"\1"', _KEY.sub(rb'\1"\2":', fragment)).replace(b", ", b","))
+    # The remaining spaces separate the elements of vectors.
     data = data.replace(b" ", b",")
     for before, after in ((b",", b"]"), (b":", b","), (b":", b"}")):
         data = data.replace(before + b"nil" + after, before + b"null" + after)

@@ -30,10 +30,11 @@ def parse_edn_values(data: bytes) -> list[Any]:
 def _parse_fast(data: bytes) -> list[Any] | None:
     """Return all top-level values, or None if anything is unsupported or invalid."""
     atom_cache: dict[bytes, Any] = {}
-    stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the values before it
+    stack: list[tuple[bytes, list[Any]]] = []  # for each open form: its opening token, and the enclosing form's items so far
     items: list[Any] = []
     begin = 0
     while begin < len(data):
+        # Tokenize one block of whole lines at a time, to bound the size of the token list.
         end = len(data) if begin + _BLOCK_BYTES >= len(data) else data.find(b"\n", begin + _BLOCK_BYTES) + 1 or len(data)
         for text in _TOKEN.findall(data, begin, end):
             if text in atom_cache:
@@ -63,6 +64,7 @@ def _parse_fast(data: bytes) -> list[Any] | None:
                     atom_cache.clear()
                 atom_cache[text] = value
                 items.append(value)
+            # The token begins with # or ^. A tag is ignored; anything else needs the full parser.
             elif _TAG.fullmatch(text) is None:
                 return None
         begin = end

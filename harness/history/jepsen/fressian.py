@@ -23,7 +23,7 @@ _PACKED_INTS = ((0x60, 0x50, 1), (0x70, 0x68, 2), (0x74, 0x72, 3), (0x78, 0x76, 
 _DOUBLE, _FLOAT, _INT = Struct(">d"), Struct(">f"), Struct(">q")
 OP = "jepsen.history.Op"
 OP_FIELDS = ("index", "time", "type", "process", "f", "value")  # and a map with all others
-END = object()
+END = object()  # marks the end of a list, and a cache slot whose object is still being read
 
 
 class FressianError(ValueError):
@@ -37,7 +37,11 @@ class BlockRef(NamedTuple):
 
 
 class FressianReader:
-    """Reads the objects in a part of a file."""
+    """Reads the objects in data[at:end], advancing `at`.
+
+    Each object begins with a one-byte code. Objects and tags may be sent once and referred to by number afterwards: `cached` holds such
+    objects, and `tags` holds (tag, number of parts).
+    """
 
     def __init__(self, data: bytes, at: int, end: int) -> None:
         self.data, self.at, self.end = data, at, end
@@ -50,24 +54,24 @@ class FressianReader:
             raise FressianError(f"byte {self.at}: an object was expected, but the data ends")
         code = self.data[self.at]
         self.at += 1
-        if code < 0x40:
+        if code < 0x40:  # a small integer is its own code
             return code
-        if code < 0x80:
+        if code < 0x80:  # a packed integer: the code holds its signed high bits, and the next bytes the rest
             zero, size = next((zero, size) for past, zero, size in _PACKED_INTS if code < past)
             return (code - zero) << 8 * size | int.from_bytes(self.take(size))
-        if code < 0xA0:
+        if code < 0xA0:  # one of the first 32 cached objects
             return self.get_cached(code - 0x80)
-        if code < 0xB0:
+        if code < 0xB0:  # an object with one of the first 16 cached tags
             return self.read_tagged(*self.get_tag(code - 0xA0))
         if code in _TAG_CODES:
             return self.read_tagged(_TAG_CODES[code], _PARTS.get(_TAG_CODES[code], 1))
         if code in _CONSTANT_CODES:
             return _CONSTANT_CODES[code]
-        if 0xD0 <= code <= 0xD9:
+        if 0xD0 <= code <= 0xD9:  # bytes
             return self.read_chunked(code, 0xD0)
-        if 0xDA <= code <= 0xE3:
+        if 0xDA <= code <= 0xE3:  # a string
             return self.read_chunked(code, 0xDA).decode("utf-8", "surrogatepass")
-        if 0xE4 <= code <= 0xEC:
+        if 0xE4 <= code <= 0xEC:  # a list, whose length is in the code or follows it
             return self.read_objects(code - 0xE4 if code < 0xEC else self.read_count())
         return self.read_rare(code)
 
@@ -80,14 +84,14 @@ class FressianReader:
             return items
         if code == 0xFD:
             return END
-        if code == 0xEF:
+        if code == 0xEF:  # an object with a new tag
             self.tags.append((self.read(), self.read_count()))
             return self.read_tagged(*self.tags[-1])
-        if code == 0xF0:
+        if code == 0xF0:  # an object with a cached tag
             return self.read_tagged(*self.get_tag(self.read_count()))
-        if code == 0xCC:
+        if code == 0xCC:  # a cached object
             return self.get_cached(self.read_count())
-        if code == 0xCD:
+        if code == 0xCD:  # an object to be cached
             number = len(self.cached)
             self.cached.append(END)  # reserve the cache slot before nested objects take theirs
             self.cached[number] = self.read()
@@ -95,7 +99,7 @@ class FressianReader:
         if code in (0xF8, 0xF9, 0xFA):
             kind = {0xF8: _INT, 0xF9: _FLOAT, 0xFA: _DOUBLE}[code]
             return kind.unpack(self.take(kind.size))[0]
-        if code in (0xFE, 0xCF):
+        if code in (0xFE, 0xCF):  # both reset the caches
             self.cached, self.tags = [], []
             if code == 0xCF:  # a footer: three more magic bytes, a length, a checksum
                 self.take(11)
@@ -121,10 +125,9 @@ class FressianReader:
         return [self.read() for _ in range(count)]
 
     def read_chunked(self, code: int, first: int) -> bytes:
-        """Read a byte array or the bytes of a string.
+        """Read a byte array or the bytes of a string, whose ten codes begin at `first_code`.
 
-        The codes `first` to `first + 7` give the length directly, `first + 8` starts a chunk that others follow, and `first + 9` has a
-        count.
+        The first eight codes give a length of 0 to 7. The ninth starts a chunk that others follow. The tenth is followed by the length.
         """
         parts = []
         while code == first + 8:

@@ -61,7 +61,7 @@ def _to_raw_op(item: Any) -> RawOp:
 
 
 class _RunFile:
-    """The blocks of a file."""
+    """The blocks of a test.jepsen. `index_at` is the offset of the index block, and `block_offsets` maps block numbers to offsets."""
 
     def __init__(self, data: bytes) -> None:
         self.data = data
@@ -77,6 +77,7 @@ class _RunFile:
         after = _FILE.size
         if self.index_at:
             index = self.read_block(self.index_at)
+            # The index holds the number of the root block (the test's map), and then a (number, offset) pair for each block.
             (root,) = Struct(">I").unpack_from(self.data, index.begin)
             self.block_offsets = dict(_INDEX.iter_unpack(self.data[index.begin + 4 : index.end]))
             after = index.end

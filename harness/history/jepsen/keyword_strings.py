@@ -1,8 +1,8 @@
 """Keeps EDN strings distinct from keywords with the same letters: `"a"` and `:a` differ in Clojure, but JSON has only strings.
 
-If :a was written and "a" was read, the history must not be valid: for Jepsen's checkers "a" was never written. Keywords become plain
-strings, as everywhere in Splitbrain. If a history has both as values, the string keeps its quotes as part of its text. Names of operations
-and micro-operations may be written either way, and map keys are not affected.
+Splitbrain reads keywords as plain strings. But if :a was written and "a" was read, the history must not be valid: for Jepsen's checkers "a"
+was never written. So if a history has both as values, the string keeps its quotes as part of its text. Names of operations and
+micro-operations may be written either way, and map keys are not affected.
 """
 
 from __future__ import annotations
