@@ -1,1 +1,5 @@
-"""Checks a stored run or a file: loads the case, runs the checkers within their budget, combines their verdicts, shrinks the history."""
+"""Checks a stored run or a history file: runs checkers within a budget, verifies witnesses, and relates anomalies to faults.
+
+Start with `checking.py`. A *case* (`case.py`) is a history with its checkers and their context. A *witness* is the set of operations that
+shows an anomaly; `verify.py` re-checks it, and `shrink.py` minimizes a failing history.
+"""

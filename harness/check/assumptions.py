@@ -1,8 +1,8 @@
 """Finds the assumptions that a finding depends on, by checking the same history again with other options.
 
 A file does not say what a register's initial value is, or whether an account may be overdrawn. The verdict must name such an assumption and
-the option that changes it. Checkers suggest alternatives from their findings (`otherwise`). Each is tried, and only those under which the
-finding disappears are reported.
+the option that changes it. A checker's method `otherwise` suggests *alternatives*: option values that might explain its findings. A *trial*
+repeats the check with some alternatives applied. Only the alternatives under which a finding disappears are reported.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class Trial(NamedTuple):
 
 
 def annotate_assumptions(case: Case, question: CheckRequest, verdicts: dict[str, Verdict], make: CheckerFactory) -> None:
-    """Fill `rests_on` of the anomalies that violate the promised model."""
+    """Set `rests_on`, the assumptions that an anomaly depends on, for the anomalies that violate the promised model."""
     budget = question.budget
     for spec in case.specs:
         verdict = verdicts.get(spec.name)
@@ -46,6 +46,8 @@ def annotate_assumptions(case: Case, question: CheckRequest, verdicts: dict[str,
         if not (hasattr(checker, "otherwise") or hasattr(checker, "demands")):
             continue
         pure = is_builtin_check(checker, spec, question)
+        # The second job is a fallback. It runs only if the first one fails or exceeds its budget, and so returns no
+        # `rests_on`.
         for job in (
             partial(_try_alternatives, case, spec, question, make, verdict),
             partial(_list_untried_alternatives, case, checker, question, verdict),
@@ -73,6 +75,7 @@ def _try_alternatives(case: Case, spec: CheckerSpec, question: CheckRequest, mak
 
     The result is wrapped in a verdict, as the fact `rests_on`, because it comes from a child process.
     """
+    # Discard trials that make an earlier operation wrong: such an assumption is less plausible than the original one.
     trials = [
         trial
         for trial in _iter_trials(case, spec, question, make, Trial((), verdict))
@@ -99,6 +102,7 @@ def _iter_trials(case: Case, spec: CheckerSpec, question: CheckRequest, make: Ch
     changed = {name for one in before.changed for name in one.options}
     checker = make(spec, _apply_alternatives(question, before.changed))
     for one in _iter_alternatives(case, checker, question, before.verdict):
+        # Change each option at most once along a chain of trials.
         if changed & one.options.keys():
             continue
         chosen = (*before.changed, one)
@@ -118,6 +122,7 @@ def _iter_alternatives(case: Case, checker: Checker, question: CheckRequest, ver
         yield Otherwise({"failed_cas": "nothing"}, "--failed-cas observes was given; without it, this is not a finding")
     for name, value in question.options.items():
         if name in demands:
+            # UNSET removes the option.
             yield Otherwise({name: msgspec.UNSET}, f"{format_option(name, value)} was given; without it, this is not a finding")
     if hasattr(checker, "otherwise") and not _is_after_first_fault(case, verdict):
         for one in checker.otherwise(case.history, verdict):
@@ -128,9 +133,9 @@ def _iter_alternatives(case: Case, checker: Checker, question: CheckRequest, ver
 
 
 def _is_after_first_fault(case: Case, verdict: Verdict) -> bool:
-    """Return whether a run showed no violation before its first fault.
+    """Return whether a run's first violation came after its first fault.
 
-    A wrong assumption would have shown by then, so changing one now would only hide a bug.
+    A wrong assumption would already have shown while the system was healthy. So changing an assumption in this case would only hide a bug.
     """
     if not case.context.is_run:
         return False

@@ -26,7 +26,7 @@ from splitbrain.harness.core.verdict import Verdict
 
 MEMORY_POLL_S = 0.2  # interval between checks of free memory
 IN_PROCESS_TIMEOUT_S = 2.0  # for a job that runs without a child, in an expendable process
-expendable = False  # whether this process may die instead of giving a verdict, because another then retries (many_files.py)
+expendable = False  # True in a worker of many_files.py that may die instead of giving a verdict, because another worker then retries
 
 
 class Job(NamedTuple):
@@ -38,6 +38,8 @@ class Job(NamedTuple):
 
 
 class _Child(NamedTuple):
+    """A running job: its process, its deadline on the monotonic clock, and the bytes of its verdict received so far."""
+
     job: Job
     pid: int
     deadline: float
@@ -54,6 +56,7 @@ def run_jobs(jobs: Sequence[Job], timeout_s: float, memory_mb: int, at_once: int
     waiting, verdicts = list(jobs)[::-1], {}
     with selectors.DefaultSelector() as selector:
         try:
+            # The selector holds one pipe for each running child.
             while waiting or selector.get_map():
                 while waiting and len(selector.get_map()) < at_once:
                     _start_child(waiting.pop(), timeout_s, memory_mb, selector)
@@ -70,6 +73,7 @@ def _run_in_process(job: Job, timeout_s: float, memory_mb: int) -> Verdict:
     """Run a job without forking, which would take longer than checking a small history. Any unexpected failure ends the process."""
     limits = resource.getrlimit(resource.RLIMIT_DATA)
     try:
+        # The default action of SIGALRM kills the process, which also stops a checker that is inside C code.
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.setitimer(signal.ITIMER_REAL, max(timeout_s, 1e-6))  # 0 would be no limit
         _limit_memory(memory_mb)
@@ -173,6 +177,7 @@ def _collect(selector: selectors.BaseSelector, timeout_s: float, memory_mb: int)
         if chunk:
             key.data.chunks.append(chunk)
         else:
+            # End of file: the child has exited.
             ended.append(_reap_child(selector, key.fd, key.data, None, memory_mb))
             children.pop(key.fd)
     if children and not readable and memory.is_memory_low():  # kill the largest child, but only if none is about to finish
@@ -199,6 +204,7 @@ def _measure_private_memory(pid: int) -> int:
 
 
 def _reap_child(selector: selectors.BaseSelector, fd: int, child: _Child, verdict: Verdict | None, memory_mb: int) -> tuple[str, Verdict]:
+    """Wait for a child that has exited or was killed. Return its job's name, and the given verdict or else the one that it sent."""
     selector.unregister(fd)
     os.close(fd)
     _, status = os.waitpid(child.pid, 0)

@@ -34,7 +34,13 @@ class Budget(NamedTuple):
 
 
 class CheckRequest(NamedTuple):
-    """The user's options for checking a path. Empty fields are derived from the path."""
+    """The user's options for checking a path. Empty fields are derived from the path.
+
+    as_model        the kind of history (`--as`), such as "queue", or a user's FILE.py:Class
+    consistency     the consistency model to check against
+    failed_cas      what a failed compare-and-set says: "nothing", or that it "observes" another value
+    require_faults  the option --require-faults, passed on in `CheckContext`
+    """
 
     as_model: str = ""
     format: str = "auto"
@@ -47,17 +53,17 @@ class CheckRequest(NamedTuple):
 
 
 class Case(NamedTuple):
-    """A history with everything needed to check it. `path` is as the user gave it."""
+    """A history with everything needed to check it. `path` is as the user gave it, and `specs` names the checkers and their options."""
 
     path: str
     history: History
     specs: Sequence[CheckerSpec]
     context: CheckContext
     seed: int | None = None
-    complete: bool = True  # False: some of a run's checkers are unknown
+    complete: bool = True  # False if `specs` may lack some of the run's checkers
 
     def clients_only(self) -> Case:
-        """Return a copy without the checkers that every run has, so that only what clients observed is checked."""
+        """Return a copy that checks only what clients observed, without the checkers that every run has or that only add statistics."""
         run_checkers = collect_declarations("checkers", "RUNS")
         return self._replace(specs=[spec for spec in self.specs if spec.name not in run_checkers and not spec.informs])
 
@@ -88,10 +94,12 @@ def _read_file_case(path: Path, question: CheckRequest) -> Case:
             f"{path}: its header names code as the model, {name!r}", way_out="read that file; if you trust it, give it with --as"
         )
     unproved = "" if question.as_model else explain_read_only_history(history, name)
+    # Nothing can be checked, so only count the operations.
     if unproved or (not name and not any(op.is_client for op in history.ops)):
         stats = CheckerSpec("stats", {"unproved": unproved} if unproved else {})
         return Case(str(path), history, [stats], CheckContext(expected=question.consistency))
     model = _resolve_model(path, name) if name else _raise_unknown_model(path, history)
+    # A history `by_sessions` knows only the order within each session, so its default model may be a weaker one.
     default = model.by_sessions if history.by_sessions and model.by_sessions else model.consistency
     expected = question.consistency or str(history.header.get("consistency") or default)
     specs = model.specs(history.by_sessions, expected)
@@ -147,6 +155,7 @@ def _read_run_case(folder: Path, question: CheckRequest) -> Case:
     plan = read_plan(folder / "plan.toml", question.allow_code, of_run=True)
     locate_files(plan, folder)
     events = read_events(folder / "events.jsonl")
+    # What the running system promised overrides the plan (see promised.py).
     plan.promised = next((str(event.get("model", "")) for event in events if event["event"] == "promised"), plan.promised)
     history = _read_run_history(folder)
     nodes = _get_serving_nodes(events) or node_names(min(plan.nodes, MAX_NODES))
@@ -164,6 +173,7 @@ def _read_run_case(folder: Path, question: CheckRequest) -> Case:
     run_checkers = [CheckerSpec(name) for name, runs in collect_declarations("checkers", "RUNS").items() if kind in runs]
     workload_specs = workload.judges()
     target_specs = load_target_checkers(folder, plan, [*workload_specs, STATS, *run_checkers], question.allow_code)
+    # None means that the target's code was not loaded. Its checkers may be missing, so the run must not pass as valid.
     stats = STATS if target_specs is not None else CheckerSpec(STATS.name, {"unproved": _explain_missing_target(plan.target)})
     specs = [*workload_specs, *(target_specs or ()), stats, *run_checkers]
     if not question.allow_code and not is_recorded(folder / "plan.toml"):

@@ -1,7 +1,8 @@
 """Ranks the faults that may have caused an anomaly, and finds the times when all nodes were down at once.
 
 Dozens of faults may overlap the minute between a write and the read that misses it. Users need the few likely causes first, and only the
-number of the others. This uses only the history's fault ops (intervals.py) and returns data; reports format it.
+number of the others. A *downtime* is a period in which every node of a group was down; the groups are the whole cluster, the nodes that
+serve clients, and each role. This module uses only the history's fault ops (intervals.py) and returns data, which reports format.
 """
 
 from __future__ import annotations
@@ -38,10 +39,15 @@ class RunFaults:
         self.all_down = find_downtimes(self.intervals, roles, serving)
 
     def around(self, first: int, last: int, nodes: Collection[str] = ()) -> RankedFaults:
-        """Rank the faults active between two op indices, for an anomaly on `nodes` (empty: on all).
+        """Rank the faults that were active between two op indices, for an anomaly on `nodes` (empty: on all).
 
-        The ranks are: faults that took all nodes down at once; that can lose data on these nodes; that otherwise affected them; that can
-        lose data elsewhere. The rest are `others`. Within a rank the earlier one comes first.
+        From the likeliest cause to the least likely, the ranks are:
+        0. the fault helped to take all nodes down at once
+        1. it can lose data, and affected these nodes
+        2. it affected these nodes in another way
+        3. it can lose data, but affected other nodes
+        4. anything else; these are returned as `others`
+        Within a rank the earlier fault comes first.
         """
         begin, end = self.history.ops[first].time, self.history.ops[last].time
         down = [each for each in self.all_down if each.from_s * 1e9 <= end and (each.to_s is None or each.to_s * 1e9 >= begin)]
@@ -72,6 +78,8 @@ def find_downtimes(intervals: Sequence[FaultInterval], roles: Mapping[str, str],
     for role in sorted(set(roles.values())):
         groups[f"{ROLE}{role}"] = {node for node, node_role in roles.items() if node_role == role}
     found: list[Downtime] = []
+    # The whole cluster ("") comes first, so that its downtimes hide those of smaller groups. Skip a group that equals an
+    # earlier one, and a role with a single node.
     for of, group in groups.items():
         if not group or (of and group == groups[""]) or (of.startswith(ROLE) and (len(group) == 1 or group == set(serving))):
             continue
@@ -87,9 +95,9 @@ def _is_within(down: Downtime, other: Downtime) -> bool:
 
 def _iter_group_downtimes(intervals: Sequence[FaultInterval], of: str, group: Collection[str]) -> Iterable[Downtime]:
     """Yield a group's downtimes: intervals in which faults kept all its nodes down, and restarts of all that were still up."""
-    held: dict[str, set[int]] = {node: set() for node in group}  # node -> faults that keep it down
-    since: tuple[int, set[int]] | None = None  # all have been down since then, by these faults
-    before: dict[int, dict[str, set[int]]] = {}  # for a running restart: `held` at its beginning
+    held: dict[str, set[int]] = {node: set() for node in group}  # node -> ids of the faults that keep it down
+    since: tuple[int, set[int]] | None = None  # the open downtime: (its start, its fault ids)
+    before: dict[int, dict[str, set[int]]] = {}  # restart in progress -> the nodes' faults when it began
     for time, begins, fault in _list_down_events(intervals):
         touched = get_affected_nodes(fault.value) & held.keys()
         # A restart (`over`) kills and starts its nodes within one op. The whole group was down at some moment of it if it
@@ -97,12 +105,14 @@ def _iter_group_downtimes(intervals: Sequence[FaultInterval], of: str, group: Co
         if fault.over and begins:
             before[fault.invoked] = {node: set(by) for node, by in held.items()}
         elif fault.over:
+            # A fault kept a node down throughout if it was active both when the restart began and now.
             down_throughout = {node: by & held[node] for node, by in before.pop(fault.invoked).items()}
             up = {node for node, by in down_throughout.items() if not by}
             if up and any(up <= down_together for down_together in _list_simultaneous_groups(fault, touched)):
                 by = {fault.invoked}.union(*down_throughout.values())
                 yield Downtime(sorted(group), fault.certain[0] / 1e9, time / 1e9, of, moment=True, faults=sorted(by))
         else:
+            # A lasting fault begins or ends. A downtime is open for as long as every node is kept down by some fault.
             for node in touched:
                 (held[node].add if begins else held[node].discard)(fault.invoked)
             if all(held.values()):
@@ -116,11 +126,13 @@ def _iter_group_downtimes(intervals: Sequence[FaultInterval], of: str, group: Co
 
 
 def _list_down_events(intervals: Sequence[FaultInterval]) -> list[tuple[int, bool, FaultInterval]]:
-    """Return (time, whether it is a beginning, fault) for the faults that kill processes, in order. At equal times ends come first."""
+    """Return (time, whether it is a beginning, fault) for the verified faults that kill processes, in order of time."""
     edges = []
     for fault in intervals:
         begin, end = fault.certain
         if fault.in_place and _get_effect(fault) in KILLING_EFFECTS and (fault.over or end is None or end > begin):
+            # The second field breaks ties: 0 for the end of a lasting fault, 1 for a beginning, 2 for the end of a restart,
+            # which must follow its own beginning.
             edges.append((begin, 1, True, fault))
             edges += [(end, 2 if fault.over else 0, False, fault)] if end is not None else []
     return [(time, begins, fault) for time, _, begins, fault in sorted(edges, key=lambda edge: edge[:2])]

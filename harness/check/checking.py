@@ -57,7 +57,8 @@ def check_case(case: Case, question: CheckRequest) -> Results:
         _warm(history, case.specs)
     check_options_are_known([spec for spec in case.specs if not spec.informs], question)
     checkers: dict[str, Checker] = {}
-    jobs: dict[bool, list[Job]] = {False: [], True: []}  # by whether they only inform
+    # A checker either decides the verdict, or only *informs*: it adds statistics.
+    jobs: dict[bool, list[Job]] = {False: [], True: []}  # keyed by `spec.informs`
     for spec in case.specs:
         checker = checkers[spec.name] = make_checker(spec, question)
         jobs[spec.informs].append(
@@ -71,10 +72,12 @@ def check_case(case: Case, question: CheckRequest) -> Results:
     }
     verdicts = run_jobs([job for job in jobs[False] if job.name not in counted], *question.budget) | counted
     _downgrade_if_nothing_observed(case, question, verdicts)
+    # From here on, the steps only explain the verdict. If one fails, that becomes a note.
     notes = list(history.notes)
     with _note_if_fails("the search for assumptions", notes):
         annotate_assumptions(case, question, verdicts, make_checker)
     informing = run_jobs(jobs[True], min(question.budget.timeout_s, INFORM_LIMIT_S), question.budget.memory_mb)
+    # Keep only the facts of informing checkers, so that even their failure cannot change the verdict.
     verdicts |= {name: Verdict(True, facts=verdict.facts, at_end=verdict.at_end) for name, verdict in informing.items()}
     results = combine_verdicts(case.path, verdicts, context.expected, notes)
     results.seed = case.seed
@@ -130,6 +133,7 @@ def _note_if_fails(what: str, notes: list[str]) -> Iterator[None]:
 
 def _downgrade_if_nothing_observed(case: Case, question: CheckRequest, verdicts: dict[str, Verdict]) -> None:
     """Change a valid verdict to `unknown` if no write succeeded and no read found anything, since nothing was tested."""
+    # The first checker is the one for the history's own model. It knows the initial value and which operations matter.
     first = next((spec for spec in case.specs if spec.name in verdicts), None)
     if first is None or worst_verdict(verdict.valid for verdict in verdicts.values()) is not True:
         return

@@ -2,6 +2,9 @@
 
 "2,042 writes are lost" is only half an answer: users ask what caused it. This reports what the run recorded for that time, and leaves it to
 the reader to decide whether that was the cause.
+
+A *position* is the index of an op in the history. A *loss* is a group of acknowledged items that disappeared at the same moment
+(losses.py). A *shrink* is a drop in the number of entries that a node holds, seen when the replicas were sampled.
 """
 
 from __future__ import annotations
@@ -62,8 +65,9 @@ def annotate_causes(
     faults = RunFaults(history, roles, cluster.get("serving", ()))
     lines = ServiceLines(logs, events).between if logs is not None else lambda begin, end: ()
     run = RunRecord(faults, events, lines, results.convergence.get("held") or {})
+    # Losses come first, because the span of a lost-write anomaly is derived from its loss's shrinks.
     for loss in (loss for at_end in results.at_end for loss in at_end.lost):
-        first, last = loss.ops[:2]
+        first, last = loss.ops[:2]  # its first and last acknowledgement
         loss.shrank = _find_shrinks(loss, results.convergence)
         loss.happened = _summarize_between(*_locate_loss(loss, history), (), run)
         loss.during = _list_faults_throughout(first, last, loss, run)
@@ -74,6 +78,7 @@ def annotate_causes(
         if anomaly.ops:
             touched = _get_involved_nodes(anomaly, history)
             span = _find_span(anomaly, history, results, faults)
+            # List the faults over all of the anomaly's ops, but quote log lines only for the narrower span in which it arose.
             around = faults.around(min(anomaly.ops), _find_proving_op(anomaly, history), touched)
             anomaly.faults = [fault.text() for fault in (*around.matter, *around.others)]
             anomaly.all_down = around.all_down
@@ -92,6 +97,8 @@ def _summarize_between(first: int, last: int, nodes: Collection[str], run: RunRe
     primary_changes, since = [], 0.0
     for event in run.events:
         if event["event"] == "primary-changed":
+            # The change happened at some moment of the `unseen_s` seconds before it was observed, so test that interval for
+            # overlap. The first observation has no `before`, and is not a change.
             if event.get("before") and event["time"] >= begin and event["time"] - event.get("unseen_s", 0) * 1e9 <= end:
                 seen = round(event["time"] / 1e9, 1)
                 primary_changes.append({"at_s": seen, "before": list(event["before"]), "now": list(event["primaries"]), "since_s": since})
@@ -138,6 +145,7 @@ def _get_entry_counts(held: Mapping[str, Sequence[tuple[float, int]]], nodes: Co
 def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
     """Return when nodes' entry counts dropped, between the first acknowledgement and the read that misses the items.
 
+    Each entry of `convergence["shrank"]` has a `node`, its counts `before` and `after`, and the times of these two samples in `between_s`.
     Overlapping times are merged, and the largest drop comes first.
     """
     since, until = loss.acknowledged_s[0], loss.between_s[1]
@@ -146,6 +154,7 @@ def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
         begin, end = one["between_s"]
         if end < since or begin > until:
             continue
+        # Merge with the previous shrink. A node that is in both keeps its first count and its lowest one.
         if found and begin < found[-1].between_s[1]:
             found[-1].between_s = (found[-1].between_s[0], max(end, found[-1].between_s[1]))
             before, after = found[-1].nodes.get(one["node"], (one["before"], one["after"]))
@@ -158,11 +167,15 @@ def _find_shrinks(loss: Loss, convergence: Mapping[str, Any]) -> list[Shrank]:
 def _locate_loss(loss: Loss, history: History) -> tuple[int, int]:
     """Return the positions between which the largest part of a loss disappeared, as far as that is known."""
     first, _, last_present, missing = loss.ops
+    # Samples of the replicas show when the data disappeared. Span all shrinks if there are few, else take only the
+    # largest.
     if loss.shrank:
         times = [each.between_s for each in loss.shrank[: 1 if len(loss.shrank) > MAX_MERGED_SHRINKS else MAX_MERGED_SHRINKS]]
         span = min(begin for begin, _ in times), max(end for _, end in times)
         begin, end = (bisect_left(history.ops, second * 1e9, key=lambda op: op.time) for second in span)
         return min(max(begin - 1, 0), missing), min(end, missing)  # the ops around it: there may be none in between
+    # Without samples, rely on reads. Unless one showed the items after their last acknowledgement, start at the first
+    # one.
     return last_present if loss.seen else first, missing
 
 
@@ -196,6 +209,7 @@ def _find_earliest_violation(history: History, run: RunRecord, results: Results)
     spans = [(_find_span(anomaly, history, results, run.faults), anomaly) for anomaly in broken if not anomaly.allowed]
     if not spans:
         return None
+    # Count, for each kind of fault, the violations that arose during one. "" counts those without any fault.
     during: Counter[str] = Counter()
     for span, _ in spans:
         during.update({fault.kind for fault in select_active(run.faults.intervals, span.first, span.wrong.index)} or {""})
@@ -240,6 +254,7 @@ def _span_of_ops(anomaly: Anomaly, history: History) -> Span:
     last = _find_proving_op(anomaly, history)
     ops = [history.ops[index] for index in sorted(anomaly.ops) if index <= last]
     wrong = ops[-1]
+    # Prefer a completion of another process; fall back to one of the same process.
     before = [op for op in ops[:-1] if op.type != INVOKE and op.process != wrong.process]
     before = before or [op for op in ops[:-1] if op.type != INVOKE]
     began = _find_invocation(wrong, ops)
@@ -257,8 +272,10 @@ def _find_invocation(done: Op, ops: Sequence[Op]) -> int:
 
 
 def _find_proving_op(anomaly: Anomaly, history: History) -> int:
-    """Return the position at which an anomaly is established. A search also quotes later ops, which were still pending then."""
+    """Return the position at which an anomaly is established. Its witness may include later ops, which were still pending then."""
     stuck = anomaly.witness.get("stuck")
+    # `stuck` is the operation that a linearizability search could not place. The next op of its process is its
+    # completion.
     if isinstance(stuck, int) and stuck in anomaly.ops:
         process = history.ops[stuck].process
         return min((index for index in anomaly.ops if index > stuck and history.ops[index].process == process), default=max(anomaly.ops))

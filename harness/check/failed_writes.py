@@ -46,12 +46,15 @@ def _annotate_possible_writer(history: History, anomaly: Anomaly) -> None:
     seen = {found for index in anomaly.ops for found in _iter_read(history.ops[index : index + 1][0])}
     words, keys = set(WORDS.findall(anomaly.message)), {key for key, _ in seen}
     pending: dict[int | str, Op] = {}
+    # Pair invocations with completions in the ops before the anomaly. For a sum, any earlier add may be the cause.
     for op in history.ops[max(0 if is_sum else min(anomaly.ops), last - LINES_BEFORE_OTHERS) : last]:
         if op.type == INVOKE:
             pending[op.process] = op
         elif (invoke := pending.pop(op.process, None)) is not None and op.type == FAIL and _may_have_taken_effect(op):
             for key, value in _iter_written(invoke):
                 same_key = key in keys and (key or anomaly.key is None)
+                # A sum does not show single values, so its key must do. Otherwise the value must have been read, and be quoted
+                # in the anomaly's message.
                 if same_key if is_sum else (key, value) in seen and words.issuperset(WORDS.findall(value)):
                     anomaly.message = f"{anomaly.message.rstrip('.')}. {_describe(invoke, op, value)}"
                     return
@@ -63,6 +66,7 @@ def _may_have_taken_effect(failed: Op) -> bool:
 
 
 def _annotate_sole_writers(history: History, unwritten: Sequence[Anomaly]) -> None:
+    """For each anomaly about a value that nobody wrote, name the failed operation that was its only possible writer."""
     at = min(max(one.ops) for one in unwritten)
     window = slice(max(0, at - LINES_BEFORE), at + LINES_AFTER)
     if not _may_have_failed_writer(history, window, unwritten):
@@ -72,9 +76,12 @@ def _annotate_sole_writers(history: History, unwritten: Sequence[Anomaly]) -> No
         last, words = max(anomaly.ops), set(WORDS.findall(anomaly.message))
         for index in anomaly.ops:
             for key, value in _iter_read(history.ops[index : index + 1][0]):
+                # A read may return many values. Consider only one that the anomaly's message quotes.
                 if anomaly.failed or (key, value) not in failed or not words.issuperset(WORDS.findall(value)):
                     continue
                 invoke, done = failed[key, value]
+                # Blame the failed write only if it began before the anomaly showed, and no other write of the value did.
+                # Positions say nothing about time in a history that is ordered only by session.
                 begun_in_time = history.by_sessions or invoke.index < last
                 if begun_in_time and others.get((key, value), last) >= last:
                     anomaly.failed = [invoke.index, done.index]

@@ -23,6 +23,7 @@ def find_failovers(events: Sequence[Mapping[str, Any]], intervals: Sequence[Faul
     # `settled` is the accepted set of primaries. `contested_since` is when an additional node began to claim the role.
     settled, contested_since, found = observations[0][1], None, []
     for time, seen in observations[1:]:
+        # No new claimant. A primary that is missing stays accepted, since it may only be down for a while.
         if seen <= settled:
             contested_since = None
         elif not seen >= settled:  # a new primary, and an old one is gone

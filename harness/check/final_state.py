@@ -1,8 +1,8 @@
 """Describes the state of acknowledged data at the end of a run: lost, missing on some nodes, or only seen late.
 
-"lost-write ×6128" could mean lost data, a replica that is still catching up, or a slightly stale read. Checkers count these separately
-(`AtEnd`), from the last final read of each node, and headlines and reports use the sentences made here. Nodes without a final read are
-pointed out, since they may have the missing data.
+"lost-write ×6128" could mean lost data, a replica that is still catching up, or a slightly stale read. Checkers count these three cases
+separately, from the last final read of each node, and return the counts as `AtEnd`. This module turns them into sentences for headlines and
+reports. The sentences point out nodes without a final read, since those may have the missing data.
 """
 
 from __future__ import annotations

@@ -30,12 +30,12 @@ class FinalWaitResult(msgspec.Struct):
 
 
 def get_expired_limit_s(told: Mapping[str, Any]) -> float | None:
-    """Return the time limit if the wait ran into it, else None."""
+    """Given a FinalWaitResult as a dict, return the time limit if the wait ran into it, else None."""
     return float(told["limit_s"]) if told and told["ended"] == LIMIT else None
 
 
 def describe_final_wait(told: Mapping[str, Any]) -> list[str]:
-    """Describe the wait for the report. Return [] if there was none, or only a short one."""
+    """Describe the wait, a FinalWaitResult as a dict, for the report. Return [] if there was none, or only a short one."""
     if not told or (told["ended"] != LIMIT and told["waited_s"] < MIN_REPORTED_WAIT_S):
         return []
     waited, behind = f"{told['waited_s']:.1f} s", "; ".join(f"{node}: {why}" for node, why in told["behind"].items())

@@ -93,6 +93,7 @@ def read_findings(folder: Path, wanted: Sequence[str] = ()) -> list[Finding]:
 
 
 def _check_lines(finding: Finding, path: Path) -> None:
+    """Raise UsageError unless both sides of the finding are command lines of the form `run TARGET ...`."""
     for side in SIDES:
         try:
             finding.words(side)

@@ -41,6 +41,7 @@ def infer_model(history: History) -> str:
     """Return the model as a value for `--as`, or "" if it is not certain."""
     if isinstance(model_name := history.header.get("model"), str):
         return model_name
+    # A history in arrays is decoded on demand, so try a small sample first.
     if history.txns is not None and (name := _match_model(Seen(history, 100))):  # decoding more transactions would be slow
         return name
     if get_session_columns(history) is not None:  # its first transaction may write a million initial values
@@ -51,13 +52,19 @@ def infer_model(history: History) -> str:
 
 
 def _match_model(seen: Seen) -> str:
-    """Return the model identified by a unique operation name, else by the values, else by all names together; or ""."""
+    """Return the name of the model that fits the sampled operations, or "".
+
+    A model's `own` are operation names that only it has, and its `words` are all the names that it allows.
+    """
     models = known_models()
     by_own_name = [name for name, model in models.items() if seen.fs & model.own]
+    # 1. A unique name of a model that allows any other name.
     if sure := next((name for name in by_own_name if not models[name].words), ""):
         return sure
+    # 2. A model that recognises the values.
     if fitting := next((name for name, model in models.items() if model.fits is not None and model.fits(seen)), ""):
         return fitting
+    # 3. Among the models that allow all the names: one with a unique name, or else the only one.
     possible = list_possible_models(seen.fs)
     if sure := next((name for name in by_own_name if name in possible), ""):
         return sure

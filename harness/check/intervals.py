@@ -20,10 +20,13 @@ DISPLAY_NAMES = {"clients": "broken connection"}  # for faults whose name does n
 class FaultInterval(NamedTuple):
     """One injection. Times are in ns since the start of the run. `end` and `last` are None if nothing ended it.
 
-    in_place  the fault was verified to be in effect
-    over      it began and ended within its own op, as a restart does
-    certain   when it was certainly in effect: from its completion until its heal began. If it is `over`: the times of its op, between
-              which it was in effect at some moment
+    in_place   the fault was verified to be in effect
+    exercised  it affected the system's traffic
+    value      the value of the injection's completion: `nodes` or `pairs` (links), `params` and `evidence`
+    why        the completion's error, or ""
+    over       it began and ended within its own op, as a restart does
+    certain    the times between which it was certainly in effect: from its completion until its heal began. If it is `over`, these are the
+    times of its op, and it was in effect at some moment between them.
     """
 
     kind: str
@@ -65,6 +68,8 @@ def _format_partition(value: Any) -> str:
     blocked = {(pair["src"], pair["dst"]) if isinstance(pair, dict) else (pair[0], pair[1]) for pair in pairs or ()}
     if not blocked:
         return ""
+    # Guess the two sides from any one source: the nodes that it cannot reach, and the nodes that cannot reach those. The
+    # guess holds if the blocked links are exactly those between the sides, in one direction or both.
     first = min(blocked)[0]
     far = {to for source, to in blocked if source == first}
     near = {source for source, to in blocked if to in far}
@@ -117,6 +122,7 @@ def fault_intervals(history: History) -> list[FaultInterval]:
 def _find_heal(injection: Call, heals: Mapping[Any, Sequence[Call]]) -> Call | None:
     """Return the injection's first heal with a known outcome, or else its first heal, or None."""
     at = injection.invoke.index
+    # Either a later heal of everything or a heal of this very injection may have ended it.
     later = heals["all"][bisect_right(heals["all"], at, key=_get_invoke_index) :]
     own = [heal for heal in heals.get(at, ()) if heal.invoke.index > at]
     candidates = sorted([*own, *later], key=_get_invoke_index)

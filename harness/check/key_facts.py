@@ -44,7 +44,10 @@ class Facts(msgspec.Struct, forbid_unknown_fields=True):
             raise ValueError("lost is [least, most]")
 
     def describe_mismatch(self, lost: int, of: int, where: Sequence[str]) -> str:
-        """Describe the fact that a run does not match, or return "". The run lost `lost` out of `of` items, at the locations `where`."""
+        """Describe the fact that a run does not match, or return "".
+
+        The arguments are the run's numbers of lost and of acknowledged items, and the keys of LOCATION_DESCRIPTIONS that apply to it.
+        """
         if self.lost is not None and not (of and self.lost[0] <= lost / of <= self.lost[1]):
             return f"{lost:,} of {of:,} were lost, not {100 * self.lost[0]:g} to {100 * self.lost[1]:g} %"
         return f"it did not show on {LOCATION_DESCRIPTIONS[self.node]}" if self.node and self.node not in where else ""
@@ -58,10 +61,11 @@ class AnomalyLocation(NamedTuple):
 
 
 def locate_anomaly(folder: Path, results: Results, finds: Sequence[str]) -> AnomalyLocation:
-    """Locate the first anomaly whose type is in `finds`."""
+    """Locate the first anomaly that has one of the given types."""
     anomaly = next((each for each in results.anomalies if each.type in finds), None)
     if anomaly is None:
         return AnomalyLocation("", [])
+    # If data is missing at the end, locate the loss. Otherwise locate the reads of the witness.
     if ends := [end for end in results.at_end if end.on_no_node or end.on_some_nodes]:
         node = _find_node_with_most_loss(ends[0])
         applies = {"all": ends[0].on_no_node, "some": ends[0].on_some_nodes, "struck": node in _read_faulted_nodes(folder)}

@@ -1,7 +1,8 @@
 """Matches a run to a known finding: the same system and settings, faults of the same kinds, and the same anomalies.
 
-Whoever reads that data was lost asks next what to change. For many settings of real systems that is known and was tried: each finding in
-the track record (track.py) has a control, the same test with a safer setting, which stays valid.
+Whoever reads that data was lost asks next what to change. For many settings of real systems, the answer is known and was tried. Each known
+finding (findings.py) has two command lines: `risky` shows the anomaly, and `safe`, the *control*, is the same test with a safer setting and
+stays valid.
 """
 
 from __future__ import annotations
@@ -40,10 +41,14 @@ def match_known_finding(plan: Plan, results: Results) -> Known | None:
         if not _has_settings(plan, finding) or not set(finding.finds) <= set(results.counts):
             continue
         kinds = risky.list_fault_kinds()
+        # If the finding's faults did not cause this run's anomalies, it applies only if it has a description
+        # `without_faults`.
         by_faults = not kinds or (kinds <= exercised and _coincides_with_faults(results, finding.finds, kinds))
         about = finding.about if by_faults else finding.without_faults
+        # The advice is the target options in which the control differs, with the control's values.
         changed = {name for name, _ in {*risky.options.items()} ^ {*safe.options.items()}}
         change = {name: safe.options.get(name) or _get_option_default(plan.target, name) for name in sorted(changed)}
+        # Prefer the most specific finding: the one that sets the most options.
         if about and change and (best is None or len(risky.options) > best[0]):
             replay = _build_replay_args(finding, change) if _is_same_test(plan, results, finding) else []
             best = len(risky.options), Known(finding.name, about, change, finding.source, replay, _build_control_args(plan, finding))

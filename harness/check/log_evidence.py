@@ -56,7 +56,9 @@ PREFILTER_WORDS = (  # each of the patterns needs one of these; most lines have 
 
 
 class PatternMatch(NamedTuple):
-    """A match of the pattern EVENT_PATTERNS[kind][words] at position `at` of a line."""
+    """A match in a log line. `kind` indexes EVENT_PATTERNS, `words` is the pattern's index within that kind, and `at` the offset in the
+    line.
+    """
 
     kind: int
     words: int
@@ -64,7 +66,8 @@ class PatternMatch(NamedTuple):
 
 
 def select_relevant_lines(lines: Iterable[LogLine], nodes: Collection[str], most: int) -> list[Wrote]:
-    """Return the best line for each of at most `most` kinds of event, most relevant first. Lines of `nodes` win ties."""
+    """Return the best line for each kind of event, most relevant first, up to the given number. Lines of `nodes` win ties."""
+    # kind -> (pattern index, whether it is from another node, time, node, quote). The smallest tuple is the best line.
     best: dict[int, tuple[int, bool, int, str, str]] = {}
     for line in lines:
         lower = line.text.lower()
@@ -88,7 +91,7 @@ def _match_patterns(text: str) -> PatternMatch | None:
 
 
 def _shorten_around(text: str, at: int) -> str:
-    """Shorten a line to the part around position `at`."""
+    """Shorten a line to the part around the given offset."""
     if len(text) <= MAX_QUOTE_LENGTH:
         return text
     begin = max(0, min(at, len(text) - MAX_QUOTE_LENGTH))

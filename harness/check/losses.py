@@ -1,8 +1,10 @@
 """Finds when lost data disappeared: the fewest moments that explain all losses.
 
 "2,042 adds are gone" leaves the cause open. Each lost item was present at one time (during its write, or a read that shows it) and missing
-at a later one. Usually many items share such a gap, and the likely cause lies in it. Times are positions of ops, which are in real-time
-order.
+at a later one. The interval between the two is the item's *gap*. Usually many gaps share a moment, and the likely cause lies there. Such a
+group is a *loss*. Times are positions of ops, which are in real-time order.
+
+Example: the gaps [1, 5], [3, 8] and [6, 9] give two losses. The first two items disappeared between 3 and 5, the third between 6 and 9.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ class ReadResult(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A lost item: the position of its acknowledgement, and the positions between which it disappeared (`there`, `missing`)."""
+    """A lost item, as three positions: its acknowledgement, the last time that it was known to exist (`there`), and when it was `missing`."""
 
     acknowledged: int
     there: int
@@ -40,13 +42,18 @@ def find_gaps(lost: Mapping[Hashable, tuple[int, int]], reads: Iterable[ReadResu
     ordered = sorted(reads, key=lambda read: read.call)
     last: dict[Hashable, ReadResult] = {}
     wanted = frozenset(lost)
+    # Find, for each lost item, the last read to complete that shows it.
     for read in sorted(ordered, key=lambda read: read.ret):
         last.update(dict.fromkeys(wanted.intersection(read.items), read))
     calls, found = [read.call for read in ordered], []
     for item, (call, acknowledged) in lost.items():
+        # Take the last operation that shows the item: its write, or a later read. It took effect at an unknown moment, so
+        # the gap must begin at its invocation.
         last_present, until = call, acknowledged
         if item in last and last[item].ret > until:
             last_present, until = last[item].call, last[item].ret
+        # The first read that begins after that operation completed cannot have the item. The gap ends at that read's
+        # completion.
         if (after := bisect_right(calls, until)) < len(ordered):
             found.append(Gap(acknowledged, last_present, ordered[after].ret))
     return found
@@ -66,6 +73,7 @@ def group_into_losses(found: Iterable[Gap], history: History) -> list[Loss]:
 
 def _make_loss(group: list[Gap], history: History) -> Loss:
     acknowledged = sorted(gap.acknowledged for gap in group)
+    # The loss happened in the intersection of the gaps. The group is sorted by their ends.
     last_present, missing = max(gap.there for gap in group), group[0].missing
     seconds = [round(history.ops[at].time / 1e9, 3) for at in (acknowledged[0], acknowledged[-1], last_present, missing)]
     by = Counter(node for at in acknowledged if (node := history.ops[at].node))
@@ -75,5 +83,5 @@ def _make_loss(group: list[Gap], history: History) -> Loss:
         (seconds[2], seconds[3]),
         dict(by.most_common()),
         [acknowledged[0], acknowledged[-1], last_present, missing],
-        min(gap.there for gap in group) > acknowledged[-1],
+        min(gap.there for gap in group) > acknowledged[-1],  # `seen`: reads showed every item after the last acknowledgement
     )

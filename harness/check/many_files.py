@@ -1,8 +1,9 @@
 """Checks many small files in parallel, with one forked worker per core.
 
-Forking for each checker of each file, as budgets require, takes five times as long as checking a small history. So a worker first runs
-checkers in its own process, and dies if one fails or is slow (budget.py). A second worker then continues with a process per checker. If
-that dies too, the remaining files are checked here. A file's results never depend on other files.
+Budgets normally need a fork for each checker of each file, which takes five times as long as checking a small history. So the first worker
+is *expendable*: it runs checkers in its own process, and dies if one fails or is slow (budget.py). A second worker then takes over its
+files, with a process per checker. If that dies too, the remaining files are checked in this process. A file's results never depend on other
+files.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ def check_paths(paths: Sequence[Path], question: CheckRequest) -> Iterator[tuple
     with ExitStack() as stack:
         workers = [stack.enter_context(closing(_Worker(rest[number::count], question))) for number in range(count)]
         yield first
+        # The paths were dealt out in turn, so asking the workers in turn restores their order.
         yield from (workers[at % count].answer() for at in range(len(rest)))
 
 
@@ -67,6 +69,7 @@ class _Worker:
                 self.paths.popleft()
                 seconds, _, text = line.partition(b" ")
                 return msgspec.json.decode(text, type=Results), float(seconds)
+            # An incomplete line means that the worker died. The path stays in the queue, and is tried again.
             self.close()
             if self.expendable:
                 self._start(expendable=False)

@@ -29,6 +29,7 @@ def has_observations(history: History, start: Any = None, *, telling: Set[str] =
     """
     has_required_op = not telling
     sessions = get_session_columns(history)
+    # Fast path for transactions in arrays: some committed transaction begins with a write.
     if has_required_op and sessions is not None and sessions.write[sessions.start[sessions.ok & (sessions.size > 0)]].any():
         return True
     observed = False
@@ -53,6 +54,7 @@ def _get_read_names() -> frozenset[str]:
 
 def _is_observation(op: Op, start: Any) -> bool:
     value = op.value.get("value") if has_named_key(op.value) else op.value
+    # A transaction observes something if one of its micro-operations does.
     if isinstance(value, list) and value and all(isinstance(mop, list) and mop and isinstance(mop[0], str) for mop in value):
         return any(mop[0] not in _get_read_names() or (len(mop) > 1 and _has_data(mop[-1], start)) for mop in value)
     if op.f == "txn":

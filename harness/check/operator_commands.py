@@ -38,7 +38,10 @@ def list_commands(intervals: Sequence[FaultInterval]) -> list[dict[str, Any]]:
 
 
 def explain_untested_commands(commands: Sequence[Mapping[str, Any]], idle: Sequence[Mapping[str, Any]]) -> Iterator[str]:
-    """Yield a reason for each command that was not tested: it never succeeded, or never began (`idle` has those events)."""
+    """Yield a reason for each command that was not tested, because it never succeeded or never began.
+
+    `commands` comes from `list_commands`. The second argument has the `idle-line` events, one for each schedule line that never began.
+    """
     done = {command["line"] for command in commands if command["ok"]}
     for command in {command["line"]: command for command in commands if command["line"] not in done}.values():
         yield f"{format_command_name(command)} did not succeed ({command['why'] or 'for an unknown reason'}): the run did not test it"

@@ -14,7 +14,7 @@ from typing import Any, ParamSpec, TypeVar
 
 P = ParamSpec("P")
 T = TypeVar("T")
-ParseCache = list[tuple[object, tuple[Any, ...], Any]]  # reader, its arguments, its result
+ParseCache = list[tuple[object, tuple[Any, ...], Any]]  # (parser, its arguments, its result)
 _current: ContextVar[tuple[ParseCache, bool] | None] = ContextVar("readings, and whether they are reused", default=None)
 
 
@@ -42,7 +42,7 @@ def cached_parser(reader: Callable[P, T]) -> Callable[P, T]:
 
 @contextmanager
 def use_parse_cache(readings: ParseCache, *, reuse: bool = False) -> Iterator[None]:
-    """Store the results of cached parsers in `readings`. They are returned again only with `reuse`, so a checker always parses."""
+    """Store the results of cached parsers in the given list. They are returned again only with `reuse`, so a checker always parses."""
     token = _current.set((readings, reuse))
     try:
         yield

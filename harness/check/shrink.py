@@ -1,9 +1,13 @@
 """Shrinks an invalid history by delta debugging, until no further part can be removed.
 
-A person can follow four operations, not four thousand. Only two changes are made, after both of which the history could still have been
-recorded: truncating it (ops without a completion stay pending), and removing parts as the checker's kind of history allows. The parts come
-from the entry point `splitbrain.parts`, by the checker's name or its `shrinks_like`. After every step the checker must still find an
-anomaly of the same type.
+A person can follow four operations, not four thousand. Only two kinds of change are made, so that the result is still a history that could
+have been recorded:
+1. Truncate the history. Operations that lose their completion stay pending.
+2. Remove parts. A *part* is a group of ops that can only be removed together, and one part may depend on another, as a read does on the
+write that it saw. How a history divides into parts depends on its checker. The entry point `splitbrain.parts` has a divider under the
+checker's name or its `shrinks_like`.
+
+Invariant: after every step the checker still finds an anomaly of the same type.
 
 Source: Zeller & Hildebrandt, Simplifying and isolating failure-inducing input, IEEE TSE 2002 (ddmin).
 """
@@ -51,7 +55,7 @@ class Divided(Protocol):
         ...
 
 
-Divide = Callable[[History, bool], Divided]
+Divide = Callable[[History, bool], Divided]  # (history, whether to divide it finely) -> its parts
 
 
 class Shrunk(NamedTuple):
@@ -72,9 +76,11 @@ def shrink(
 ) -> Shrunk:
     """Return a minimal history with an anomaly of this type, or the smallest one found within `patience_s`.
 
-    Raise UsageError if no checker of the case finds the anomaly again, or if none that does supports shrinking.
+    The callback receives progress messages. Raise UsageError if no checker of the case finds the anomaly again, or if none that does
+    supports shrinking.
     """
     deadline = time.monotonic() + patience_s
+    # Use the first checker that has a divider and finds the anomaly.
     for spec in case.specs:
         test = _AnomalyTest(case, spec, question, anomaly.type)
         if case.context.expected.lower().startswith("eventual") and "read" in anomaly.witness:
@@ -93,6 +99,7 @@ def shrink(
                 f"{format_count(history.operations, 'operation remains', 'operations remain')}, the checker was asked "
                 f"{format_times(test.checks)}"
             )
+            # This also refreshes `test.verdict`, whose ops must refer to the renumbered history.
             assert test(history), "the same history gets the same verdict"
             at = _get_quoted_ops(test, anomaly)
         assert test.verdict is not None
@@ -104,13 +111,18 @@ def shrink(
 
 
 class _AnomalyTest:
-    """Tests whether a history shows the anomaly, by running the checker in a child within the budget."""
+    """Tests whether a history shows the anomaly, by running the checker in a child within the budget.
+
+    `checks` counts the tests, and `verdict` is that of the latest history that showed the anomaly.
+    """
 
     def __init__(self, case: Case, spec: CheckerSpec, question: CheckRequest, type_: str) -> None:
         self.case, self.spec, self.question, self.type = case, spec, question, type_
         self.checks = 0
         self.verdict: Verdict | None = None
-        self.read: object = None  # a final read that must stay: without it, a stale read that is allowed could become the last one
+        # Under eventual consistency only a final read can be wrong. If it were removed, an earlier read that is allowed to
+        # be stale would become the final one and look like the same anomaly. So that read must stay.
+        self.read: object = None
 
     def __call__(self, history: History) -> bool:
         self.checks += 1
@@ -149,9 +161,11 @@ def _truncate(history: History, anomaly: Anomaly, shows_anomaly: ShowsAnomaly) -
     """Return the shortest prefix that shows the anomaly, as far as bisection finds it, or else the whole history."""
     ops = history.ops
     low, high = 0, len(ops)  # the first `low` ops do not show it, the first `high` ops do
+    # Try the likeliest cut first: just after the last op of the witness.
     first = max(anomaly.ops, default=high - 1) + 1
     if first < high and shows_anomaly(_take_prefix(history, first)):
         high = first
+    # Stop at a precision of 1/4096 of the history, which takes about 12 checks. Removing parts does the rest.
     while high - low > max(1, len(ops) >> 12):
         middle = (low + high) // 2
         if shows_anomaly(_take_prefix(history, middle)):
@@ -178,7 +192,9 @@ def _minimize(parts: Divided, history: History, quoted: Collection[int] | None, 
         chunks = min(chunks, len(kept))
         smaller = _remove_one_chunk(chunks, parts, kept, shows_anomaly, deadline)
         if smaller is not None:
+            # One chunk fewer keeps the chunks about the same size.
             kept, chunks = smaller, max(2, chunks - 1)
+        # Every chunk was a single part, and none can go.
         elif chunks == len(kept):
             break
         else:
@@ -193,6 +209,7 @@ def _remove_one_chunk(chunks: int, parts: Divided, kept: set[int], shows_anomaly
         if time.monotonic() >= deadline:
             return None
         removed = ordered[chunk * len(ordered) // chunks : (chunk + 1) * len(ordered) // chunks]
+        # Parts that depend on a removed one must go with it.
         remains = kept - parts.with_needing(removed)
         if remains and len(remains) < len(kept) and shows_anomaly(parts.of(remains)):
             return remains

@@ -41,7 +41,10 @@ def add_user_reports(results: Results, checkers: Mapping[str, Checker]) -> None:
 
 
 def _tests_model(checker: Checker, verdict: Verdict, default: bool) -> bool:
-    """Return whether a user's checker tests a consistency model. `default` means that nobody chose the expected one."""
+    """Return whether a user's checker tests a consistency model.
+
+    It does if its verdict or its table `anomalies` names models. Without that table, it is assumed to if somebody chose the expected model.
+    """
     if verdict.holds or verdict.not_models:
         return True
     anomalies = getattr(checker, "anomalies", None)

@@ -1,9 +1,10 @@
 """Re-checks every witness with its independent verifier before it is shown.
 
 An invalid verdict blames the system, so a bug in a checker must not be able to cause one. A rejected witness makes the verdict unknown. The
-verifier is `verify_witness(history, anomaly) -> bool` in the checker's module. For built-in checkers, the entry point
-`splitbrain.verifiers` tries it on the parts of the history that a witness concerns, smallest first, so that a large history is not read
-again.
+verifier is `verify_witness(history, anomaly) -> bool` in the checker's module.
+
+Verifying against all of a large history is slow. So for built-in checkers, the entry point `splitbrain.verifiers` supplies several
+*attempts*: the same verification on ever larger parts of the history around the witness. One attempt that confirms it is enough.
 """
 
 from __future__ import annotations
@@ -47,6 +48,7 @@ def check_and_verify(checker: Checker, history: History, context: CheckContext) 
 
 def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verdict:
     """Return the verdict if no witness is rejected, else `unknown`. Witnesses that take too long are marked as unverified."""
+    # A user's subclass that inherits `check` from a built-in checker gets the built-in verifier, unless it has its own.
     owner = next((cls for cls in type(checker).__mro__ if "check" in vars(cls)), type(checker))
     own = getattr(sys.modules.get(type(checker).__module__), "verify_witness", None)
     if type(checker).__module__.startswith(BUILTIN_PREFIX) or (own is None and owner.__module__.startswith(BUILTIN_PREFIX)):
@@ -61,6 +63,7 @@ def verify_verdict(checker: Checker, history: History, verdict: Verdict) -> Verd
     out_of_time = False
     for anomaly in verdict.anomalies:
         begun = time.process_time()
+        # Once one witness has used up its time, the others get a tenth, so that many hard witnesses do not add up.
         confirmed, objection = _verify(attempts_for(anomaly), LIMIT_S / 10 if out_of_time else LIMIT_S)
         if objection:
             found = f"{checker.name} reported {anomaly.type}{_format_ops(anomaly)}, but the independent verifier {objection}"
@@ -82,6 +85,7 @@ def _verify(attempts: Attempts, limit_s: float) -> tuple[bool, str]:
             with _limit_cpu_time(DISPUTED_LIMIT_S if objection else limit_s):
                 if attempt():
                     return True, ""
+            # This part may lack ops that the witness needs, so a larger one can still confirm it.
             objection = REJECTED
         except (OutOfTime, RecursionError, TooManyOrders):
             return False, objection

@@ -452,6 +452,7 @@ app.add_typer(maelstrom_app, name="maelstrom")
 
 def main(arguments: list[str]) -> int:
     """Parse the arguments, run the command, return the exit code."""
+    # The base class of BadParameter is click's UsageError, which covers all parsing errors.
     usage_error: type[Exception] = typer.BadParameter.__mro__[1]
     try:
         code = _select_app(arguments)(args=arguments, prog_name="splitbrain", standalone_mode=False)

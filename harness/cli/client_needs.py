@@ -38,7 +38,7 @@ def _describe_capability(capability: type) -> str:
 
 
 def _format_signatures(capability: type, known: Any) -> Iterator[str]:
-    """Yield a line such as `  add(name, element, ext=None)` for each method not in `known`, with its return type if it has one."""
+    """Yield a line such as `  add(name, element, ext=None)` for each method that is not listed yet, with its return type if it has one."""
     for name in methods(capability):
         if name not in known:
             signature = inspect.signature(getattr(capability, name))

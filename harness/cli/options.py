@@ -99,7 +99,10 @@ def normalize_labels(given: str | Sequence[str]) -> str | list[str]:
 
 
 def parse_duration_option(text: str, what: str) -> float:
-    """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day."""
+    """Parse the value of `--for` into seconds. Raise UsageError if it is invalid or more than a day.
+
+    The second argument completes the error message "... is not a time".
+    """
     found = _TIME.fullmatch(text.strip())
     lasts_s = float(found[1]) * _UNITS[found[2]] if found else 0.0
     if not 0 < lasts_s <= DAY_S:

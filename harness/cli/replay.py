@@ -1,7 +1,8 @@
 """Lists what replaying someone else's run would execute, and refuses to replay it without consent.
 
-`run`, `shrink` and `search` accept a stored plan, which may name any code, program, host or container. `read_plan` decides which code is
-the user's own. No such code is imported here, so the schedule is read as plain data.
+`run`, `shrink` and `search` accept a stored plan, which may name any code, program, host or container. A plan is *recorded* if the user's
+trust record (`trust.py`) has it, and otherwise it may be *foreign*. `read_plan` decides which code is the user's own, and marks other names
+as `Untrusted`. No such code is imported here, so the schedule is read as plain data.
 """
 
 from __future__ import annotations
@@ -36,6 +37,7 @@ class Replay:
         self.plan = read_plan(path, of_run=of_run)
         self._run = path.parent if of_run else find_run_folder(path)
         self._recorded = is_recorded(path)
+        # Keep the values from before the caller's overrides: whatever the user overrides needs no consent.
         self._raw_plan = read_plan(path, locate=False)
         self._options_as_read = dict(self.plan.target_options)
         locate_files(self.plan, path.parent)
@@ -74,6 +76,7 @@ class Replay:
                 yield f"execute {value} (-w {name})"
 
     def _is_foreign_program(self, name: str, value: str) -> bool:
+        """Return whether an option's value names a program or Python file that is not the user's own. `name` is "" for a workload option."""
         if self._run is None or not value:
             return False
         file = split_file(value)

@@ -40,6 +40,7 @@ def use_stored_verdict(folder: Path, question: CheckRequest, refusal: str) -> Re
 
     Return None if there is no stored verdict, or the user asked for a check with other options.
     """
+    # The stored verdict answers only a request with default options. Its budget does not matter.
     if ALLOW_CODE not in refusal or question._replace(budget=CheckRequest().budget, options=dict(question.options)) != CheckRequest(
         options={}
     ):

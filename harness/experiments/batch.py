@@ -141,7 +141,7 @@ def run_in_subprocess(plan: Plan, html: bool = True) -> ChildResult:
 
 
 def run_arguments(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
-    """Execute `splitbrain run WORDS` in the folder `cwd`, locally or through the runner set by `use_runner`."""
+    """Execute `splitbrain run` with these arguments in the folder `cwd`, locally or through the runner set by `use_runner`."""
     if _remote_runner is not None:
         return _remote_runner(words, limit_s)
     if threading.current_thread() is threading.main_thread():
@@ -152,7 +152,7 @@ def run_arguments(words: Sequence[str], limit_s: float, cwd: str | None = None) 
 
 
 def run_child(words: Sequence[str], limit_s: float, cwd: str | None = None) -> ChildResult:
-    """Execute `splitbrain run WORDS` on this machine. Must not be called in the main thread."""
+    """Execute `splitbrain run` with these arguments on this machine. Must not be called in the main thread."""
     child = _children.start([sys.executable, "-P", "-m", "splitbrain", "run", *words, "--quiet", "--json"], cwd)
     if child is None:
         return ChildResult(EXIT_INTERRUPTED, {}, "interrupted before it began")

@@ -85,6 +85,7 @@ def convert_counterexample(replay: Replay, constants: Mapping[str, str], counter
         substitution = _Substitution({**constants, **step.state, **step.arguments}, nodes)
         steps += [{"action": label, **substitution.fill(each)} for each in replay.steps[step.action]]
     steps += _expand_fixed_steps(replay.after, constants, nodes)
+    # Assign nodes in turn to the clients whose calls name none.
     node_of_client: dict[str, str] = {}
     for each in steps:
         if each["do"] == "call":
@@ -121,6 +122,7 @@ class _Substitution:
     def fill(self, what: Any) -> Any:
         """Return the value with all placeholders substituted, recursively."""
         if isinstance(what, dict):
+            # A table { Constant = { VALUE = .., ... } } selects by the value of that constant.
             if len(what) == 1 and isinstance(chosen := next(iter(what.values())), dict) and (by := next(iter(what))) in self.known:
                 return self.fill(chosen[self.known[by]])
             return {name: self.fill(value) for name, value in what.items()}
@@ -128,6 +130,7 @@ class _Substitution:
             return [self.fill(value) for value in what]
         if not isinstance(what, str):
             return what
+        # A placeholder that is the whole string keeps the type of its value, such as a list.
         if whole := re.fullmatch(r"\{(\w+)\}", what):
             return self._parse_value(self._look_up(whole[1]))
         filled = re.sub(r"\{(\w+)\}", lambda found: str(self._parse_value(self._look_up(found[1]))), what)

@@ -175,10 +175,12 @@ def _list_file_names(words: Sequence[str]) -> list[str]:
 
 def _pack_file(word: str, files: dict[str, bytes]) -> str:
     """If the argument names a file, add it to `files` and return its remote name. A Python file is sent with the code next to it."""
+    # Split FILE.py:Class after its extension.
     stem, ending, rest = next((parts for ending in (".py", ".toml") if (parts := word.rpartition(ending))[1]), ("", "", ""))
     path = Path(stem + ending)
     if not ending or rest[:1] not in ("", ":") or not path.is_file() or word == "plan.toml":
         return word
+    # The remote folder is named by a hash of the local one, so that files of the same name do not collide.
     place = hashlib.sha256(str(path.parent.resolve()).encode()).hexdigest()[:6]
     siblings = list(islice(_find_python_files(path.parent), MAX_SIBLING_FILES)) if ending == ".py" else []
     for each in {path, *(siblings if len(siblings) < MAX_SIBLING_FILES else ())}:

@@ -1,7 +1,8 @@
 """Defines the pattern matrix: for each pattern, an anomaly without it and a valid run with it, under the same faults.
 
-Each row is a file in the target's matrix/*.toml. It has `pattern`, `why` (one sentence), `source`, `expect` (anomaly types) and a [plan]
-that its variants, called sides, share. All sides use the same seed, so they get the same schedule.
+A *pattern* is a technique of distributed systems, such as read repair, that a target can switch on and off. Each row of the matrix is a
+file in the target's matrix/*.toml. It has `pattern`, `why` (one sentence), `source`, `expect` (anomaly types) and a [plan]. The row is run
+in up to four variants of that plan, called *sides*. All sides use the same seed, so they get the same schedule.
 
 off     without the pattern; must be invalid with one of the expected anomalies
 on      with the pattern; must be valid, including coverage
@@ -34,7 +35,7 @@ class LineMutation(msgspec.Struct, forbid_unknown_fields=True):
 
     file: str
     line: str  # must occur exactly once; without its indentation
-    into: str
+    into: str  # its replacement
 
 
 class Row(msgspec.Struct, forbid_unknown_fields=True):
@@ -48,7 +49,7 @@ class Row(msgspec.Struct, forbid_unknown_fields=True):
     off: dict[str, Any] = {}
     on: dict[str, Any] = {}
     near: dict[str, Any] = {}
-    near_is: str = ""
+    near_is: str = ""  # describes the similar pattern, for the table
     broken: LineMutation | None = None
     divergence: bool = False  # replicas that stay different count as this row's anomaly
     same_runs: dict[str, str] = {}  # a side's fingerprint -> an earlier, equivalent fingerprint whose runs still count

@@ -1,6 +1,6 @@
 """Formats the matrix as text, so that the terminal, the stored page and the documentation agree.
 
-It works on measurements only: nothing is run or read here.
+It works on measurements only: nothing is run or read here. `matrix.py` defines patterns, rows and their sides (off, on, near, broken).
 """
 
 from __future__ import annotations
@@ -112,6 +112,7 @@ def is_as_expected(rows: Sequence[Row], figures: Sequence[Measurement], sides: C
                 else bool(matching) and all(figure.promised for figure in matching)
             )
             if not good:
+                # The side has failed only if all its runs have a clear verdict. Otherwise the answer stays open.
                 if matching and all(figure.valid in (True, False) for figure in matching):
                     return False
                 as_expected = None
@@ -119,7 +120,7 @@ def is_as_expected(rows: Sequence[Row], figures: Sequence[Measurement], sides: C
 
 
 def format_matrix_table(rows: Sequence[Row], figures: Sequence[Measurement], named: Callable[[str], str] = str) -> Iterator[str]:
-    """Yield the lines of the Markdown table, followed by the measurement conditions. `named` can turn a pattern into a link."""
+    """Yield the lines of the Markdown table, followed by the measurement conditions. The callback can turn a pattern's name into a link."""
     yield "| " + " | ".join(COLUMNS.values()) + " |"
     yield "|" + "---|" * len(COLUMNS)
     for row in rows:

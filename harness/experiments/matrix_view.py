@@ -43,7 +43,7 @@ class MatrixView:
         self.running.add((row.pattern, side))
 
     def on_end(self, row: Row, side: str, figure: Measurement | None) -> None:
-        """Record that a run has ended. `figure` is None if the run was no longer needed."""
+        """Record that a run has ended. Its measurement is None if the run was no longer needed."""
         self.running.discard((row.pattern, side))
         self.done += 1
         if figure is not None and (figure.valid is None or not self.console.is_terminal):  # a run that could not begin is not in the table

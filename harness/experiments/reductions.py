@@ -1,7 +1,8 @@
 """Generates smaller variants of a run: fewer faults, shorter faults, less load, fewer nodes.
 
-One two-second partition is easier to understand than eleven faults in a minute. The input is a recorded schedule, with absolute times and
-named nodes. Variants that remove the most come first.
+One two-second partition is easier to understand than eleven faults in a minute. Variants that remove the most come first. The input is a
+recorded schedule. Each of its *lines* is one fault, with the keys `fault` (its kind), `at` and `for` (its start and duration), `target`
+(the selected nodes) and, for links, `shape` and `pairs`.
 """
 
 from __future__ import annotations
@@ -88,6 +89,7 @@ def shorten_faults(case: ShrinkCase) -> Iterator[Variant]:
 
 def trim_idle_time(case: ShrinkCase) -> Iterator[Variant]:
     """Yield variants in which the faults start earlier, the run ends soon after them, or the healthy phase is shorter."""
+    # Leave one second before the first fault, and one after the last.
     first = min((parse_schedule_time(line["at"]) for line in case.lines), default=0.0) - 1.0
     if first >= 1.0:
         moved = [{**line, "at": f"{parse_schedule_time(line['at']) - first:.1f}s"} for line in case.lines]

@@ -15,10 +15,11 @@ MAX_RUNS = 12  # runs after which the test is forced to decide
 
 
 def decide_reproduces(shown: int, tried: int, usual: float) -> bool | None:
-    """Decide by Wald's sequential probability ratio test whether an anomaly seen in `shown` of `tried` runs still reproduces.
+    """Decide by Wald's sequential probability ratio test whether an anomaly still reproduces.
 
-    Return True if it reproduces at about the rate `usual`, False if at most a third as often, and None if more runs are needed. For
-    example, with usual=1.0, three hits in a row give True and two misses in a row give False.
+    The arguments are the number of runs that showed it, the number of runs, and its usual rate. Return True if it reproduces at about the
+    usual rate, False if at most a third as often, and None if more runs are needed. For example, with a usual rate of 1.0, three hits in a
+    row give True and two misses in a row give False.
     """
     # The two hypotheses. The upper bound keeps a single miss from deciding; the lower bound keeps the test short.
     high_rate = min(0.95, max(0.3, usual))

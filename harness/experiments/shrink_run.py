@@ -66,7 +66,10 @@ class Reproduction(NamedTuple):
 
 
 class RunShrinker:
-    """Shrinks one run. `jobs` is the number of parallel runs, `until` the deadline on time.monotonic(), and `say` reports each step."""
+    """Shrinks one run. `jobs` is the number of parallel runs, `until` the deadline on time.monotonic(), and `say` reports each step.
+
+    `anomaly` is the type that must keep appearing, `baseline_rate` how often the original shows it, and `runs` counts the runs so far.
+    """
 
     def __init__(self, anomaly: str, store: Path, jobs: int, until: float, say: Callable[[str], None]) -> None:
         self.anomaly, self.store, self.jobs, self.until, self.say = anomaly, store, jobs, until, say
@@ -123,6 +126,7 @@ class RunShrinker:
         """
         shown, late = self.measure(case), False
         while self.steps and not late and decide_reproduces(*shown.rate, self.baseline_rate) is False:
+            # Go back to the case before the latest reduction.
             (what, case), late = self.steps.pop(), self.is_out_of_time
             self.say(f"taken back (now {shown.rate.shown} of {shown.rate.tried}): {what}")
             shown = self.measure(case)
@@ -144,7 +148,7 @@ class RunShrinker:
         return answer is True
 
     def measure(self, case: ShrinkCase, at_least: int = CONFIRMATION_RUNS) -> Reproduction:
-        """Run the case `at_least` times and return how often the anomaly appeared."""
+        """Run the case the given number of times, and return how often the anomaly appeared."""
         tries: list[Attempt] = []
         while len(tries) < at_least:
             tries += self.run_attempts(case, min(self.jobs, at_least - len(tries)), len(tries))
@@ -152,7 +156,10 @@ class RunShrinker:
         return Reproduction(Rate(sum(one.shows for one in tries), len(tries)), after)
 
     def run_attempts(self, case: ShrinkCase, times: int, before: int) -> list[Attempt]:
-        """Run the case `times` times in parallel, with seeds offset by `before`. Raise SetupError if it cannot be run at all."""
+        """Run the case several times in parallel. Raise SetupError if it cannot be run at all.
+
+        The last argument is the number of earlier attempts. It is added to the seed, so that each attempt has a new one.
+        """
         with tempfile.TemporaryDirectory(dir=self.store, prefix="shrink-") as folder:
             schedule = Path(folder) / "schedule.toml"
             write_case_schedule(case, schedule)
@@ -166,6 +173,7 @@ class RunShrinker:
             ]
         if any(one.exit_code == EXIT_INTERRUPTED for one in ended):
             raise KeyboardInterrupt
+        # No verdict in the very first runs means a broken set-up. Later, such a run only counts as a miss.
         if not self.runs and not any(one.results for one in ended):
             message, _, way_out = ended[0].says.partition("\nWay out: ")
             raise SetupError(f"the run cannot be repeated: {message}", way_out=way_out)

@@ -74,11 +74,13 @@ def run_plan(plan: Plan, quiet: bool = False, allow_commands: bool = True) -> Ru
     def conduct() -> int:
         from splitbrain.harness.run.orchestrator import orchestrate_run
 
+        # A target may execute the whole run in its own way.
         if (code := setup.target.conduct(setup, folder)) is not None:
             return code
         return orchestrate_run(setup, folder, run_id, quiet)
 
     ended = supervise(setup.cluster.enclose, lambda: _run_guarded(conduct, folder))
+    # The child crashed, so it could not clean up or mask passwords itself.
     if ended.code is None:
         _report_crash(ended, folder, quiet)
         _remove_leftovers(setup, folder, run_id, say)
@@ -167,6 +169,7 @@ def _check_and_report(plan: Plan, folder: Path, ended: ProcessExit) -> RunEnd:
         if code != EXIT_USAGE:  # otherwise the cause was already printed
             print(escape_lines(str(error)), file=sys.stderr)
         return RunEnd(folder, None, EXIT_UNKNOWN if code == 0 else code)
+    # After a usage error only a violation is worth reporting. After a lost cluster, a history without one proves nothing.
     if code == EXIT_USAGE and results.valid is not False:
         return failed
     if ended.code == EXIT_UNKNOWN and results.valid is True:

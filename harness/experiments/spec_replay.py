@@ -1,7 +1,8 @@
 """Replays TLC's counterexample on real nodes, first without the pattern and then with it.
 
-This shows that the real system has the model's anomaly, and that the pattern prevents it under the same order of events. `specs.py` finds
-the counterexample, `counterexample.py` converts it to steps, and ordinary runs and checkers give the verdicts.
+This shows that the real system has the model's anomaly, and that the pattern (the technique that the spec models) prevents it under the
+same order of events. `specs.py` finds the counterexample for a *position*, one setting of the spec's switches. `counterexample.py` converts
+it to steps, and ordinary runs and checkers give the verdicts.
 """
 
 from __future__ import annotations
@@ -52,6 +53,8 @@ def replay(spec: Spec, position: Position, given: Mapping[str, str], java: str, 
         without_pattern.valid is False and any(without_pattern.anomalies.get(kind) for kind in table.expect) and not without_pattern.undone
     )
     lines += _format_run("real nodes", without_pattern)
+    # Repeat the same steps with the first position in which the invariant holds. The user's overrides must not touch the
+    # switches.
     fixed = next(each for each in spec.positions if not each.broken)
     with_pattern = run_replay_steps(
         table, resolve_constants(spec, fixed, {k: v for k, v in given.items() if k not in position.constants}), steps, store

@@ -127,7 +127,7 @@ def find_tlc() -> tuple[str, Path]:
 def resolve_constants(spec: Spec, position: Position, given: Mapping[str, str] = {}) -> dict[str, str]:
     """Return the value of every constant, evaluating forms such as "majority of Nodes" and "twice Skew".
 
-    Raise UsageError if `given` has a constant that the spec lacks.
+    The last argument has the user's overrides. Raise UsageError if it names a constant that the spec lacks.
     """
     constants = {**spec.constants, **position.constants}
     if unknown := sorted(set(given) - set(constants)):
@@ -144,6 +144,7 @@ def resolve_constants(spec: Spec, position: Position, given: Mapping[str, str] =
 def split_elements(text: str) -> list[str]:
     """Split a TLA+ set or tuple into its elements, as TLA+ text."""
     inner, found, depth = re.sub(r"^(\{|<<)\s*|\s*(\}|>>)$", "", text.strip()), [""], 0
+    # Split only at commas outside all brackets.
     for part in re.findall(r"<<|>>|[{}()\[\]]|,|[^<>{}()\[\],]+|.", inner):
         depth += (part in ("<<", "{", "(", "[")) - (part in (">>", "}", ")", "]"))
         if part == "," and not depth:
@@ -173,6 +174,7 @@ def run_tlc(spec: Spec, constants: Mapping[str, str], java: str, jar: Path) -> T
 def find_action_parameters(module: str) -> dict[str, list[str]]:
     """Return the parameter names of each action in a module. An action is a definition with primed variables or UNCHANGED."""
     found = {}
+    # A definition runs from `Name(parameters) ==` to the next line that is not indented.
     for name, names, body in re.findall(r"^(\w+)(?:\(([^)]*)\))? ==(.*?)(?=^\S|\Z)", module, re.M | re.S):
         if name not in ("Next", "Spec") and re.search(r"\w'|UNCHANGED", body):
             found[name] = [each.strip() for each in names.split(",") if each.strip()]
@@ -192,6 +194,7 @@ def build_wrapper_module(spec: Spec, module: str) -> str:
         name, given = found[1], found[2]
         return f'({found[0]} /\\ step_ = <<"{name}"{", " + given if given else ""}>>)'
 
+    # Rewrite each use of an action in Next, such as Join(c), to (Join(c) /\ step' = <<"Join", c>>).
     next_relation = re.sub(rf"\b({actions})\b(?:\(([^()]*)\))?", call, body[1]).replace("step_", "step'")
     symmetry = " \\cup ".join(f"Permutations({name})" for name in spec.symmetric) or "{}"
     return f"""---- MODULE {WRAPPER_MODULE} ----
@@ -227,13 +230,15 @@ def _parse_output(spec: Spec, output: str, seconds: float, names: Mapping[str, S
 
 
 def parse_counterexample(output: str, names: Mapping[str, Sequence[str]]) -> list[Step]:
-    """Parse the counterexample in TLC's output. `names` holds the parameter names of each action."""
+    """Parse the counterexample in TLC's output, given the parameter names of each action."""
     steps = []
+    # TLC prints each state as a header line, then one `/\ variable = value` per variable, then a blank line.
     for block in re.split(r"^State \d+: ", output, flags=re.M)[1:]:
         body = re.split(r"\n\s*\n", block.partition("\n")[2])[0]
         parts = re.split(r"^/\\ ", body, flags=re.M)[1:]
         pairs = (part.split(" = ", 1) for part in parts)
         state = {variable: " ".join(value.split()) for variable, value in pairs}
+        # The wrapper's variable `step` holds the action and its arguments. It is empty in the initial state.
         action, *given = [text.strip('"') for text in split_elements(state.pop("step"))] or [""]
         steps.append(Step(action, state, dict(zip(names.get(action, ()), given, strict=True))))
     return steps

@@ -1,7 +1,8 @@
 """The track record: known findings about real systems, each with a control run that must be valid.
 
-A testing tool earns trust by finding the bugs that exist and none that do not. Findings are data (targets/track/SYSTEM.toml), and their
-runs are command lines that a user can copy.
+A testing tool earns trust by finding the bugs that exist and none that do not. Findings are data (targets/track/SYSTEM.toml). Each has two
+*sides*, command lines that a user can copy: `risky` must show the anomaly, and `safe`, the control, must not. A finding's *key facts*
+(`key_facts.py`) also say how much must be lost, and where.
 """
 
 from __future__ import annotations
@@ -94,7 +95,7 @@ def build_track_result(finding: Finding, side: str, seed: int, cluster: str, end
 
 
 def _is_covered(results: Results) -> bool:
-    kinds = (results.coverage.get("faults") or {}).values()
+    kinds = (results.coverage.get("faults") or {}).values()  # a kind that is `drawn` was only part of a random mix
     return results.checkers.get("coverage", {}).get("valid") is True and all(kind["exercised"] or kind["drawn"] for kind in kinds)
 
 

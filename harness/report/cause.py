@@ -1,7 +1,11 @@
 """Describes when a run went wrong: the last time all was correct, the first time it was not, and what happened in between.
 
-Someone deciding whether to ship wants to know what caused an anomaly and whether it needs a fault. This module uses only `Results` (see
-`circumstances.py`). It reports what coincided with the anomaly, and the reader decides whether that was the cause.
+Someone deciding whether to ship wants to know what caused an anomaly and whether it needs a fault. This module reports what coincided with
+the anomaly, and the reader decides whether that was the cause. It uses only `Results`, in which `circumstances.py` has stored each `Loss`
+(items that disappeared at one moment), the `Example` (the earliest violation) and what `Happened` around them.
+
+A change of primary is a dict with `before` and `now` (lists of nodes), `at_s` (when it was seen), `since_s` (when `before` was first seen)
+and `held` (node -> its number of entries).
 """
 
 from __future__ import annotations
@@ -25,6 +29,7 @@ NO_FAULT = "no fault"  # the staleness checker's label for reads outside any fau
 
 def describe_cause(results: Results) -> Iterator[tuple[str, str]]:
     """Yield (label, text) pairs that say when it went wrong, what happened meanwhile, and what the nodes logged."""
+    # Lost data comes first. If one moment accounts for most of it, describe only that moment.
     for at_end in results.at_end:
         if at_end.lost and at_end.lost[0].between_s[1]:  # false for a history without timestamps
             loss = at_end.lost[0]
@@ -39,6 +44,7 @@ def describe_cause(results: Results) -> Iterator[tuple[str, str]]:
             moments = _describe_common_faults([each.happened for each in at_end.lost])
             yield "when", f"not all at once: at {len(at_end.lost)} different moments at least{moments}"
             break
+    # Otherwise describe the earliest violation.
     example = results.example
     if example is None:
         return
@@ -108,11 +114,13 @@ def _describe_onset(example: Example) -> str:
 def _describe_events(happened: Happened, *, told: Sequence[str] = (), moves: bool = True, held: bool = True) -> str:
     """Describe the faults and changes of primary around a violation.
 
-    `mentioned` lists faults to leave out, `moves` includes changes of primary, and `held` includes how many entries the nodes had then.
+    `told` lists faults that were already mentioned and are left out. `moves` says whether to include changes of primary, and `held` whether
+    to add how many entries the nodes had then.
     """
     faults = [fault for fault in happened.faults if fault not in told]
     moved = [move for at, move in enumerate(happened.primaries) if moves and not _is_covered_by_next(move, happened.primaries[at + 1 :])]
     parts = [down.text() for down in happened.all_down]
+    # Aim for four parts in all, but always name one fault.
     parts += faults[: max(1, 4 - len(parts) - len(moved))]
     parts += [
         f"{_describe_primary_change(move)} (seen at {move['at_s']:g} s){_describe_entry_counts(move) if held else ''}"

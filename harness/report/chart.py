@@ -26,7 +26,7 @@ class Band(NamedTuple):
 
 
 class Scale(NamedTuple):
-    """Maps values to positions in the picture."""
+    """Maps the values from `low` to `high` linearly to the positions from `start` to `end` in the picture."""
 
     low: float
     high: float

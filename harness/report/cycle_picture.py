@@ -30,7 +30,11 @@ class Drawing(NamedTuple):
 
 
 def list_drawings(anomaly: Anomaly) -> list[Drawing]:
-    """Return an anomaly's cycles: one, or one for each possible write order. Return [] if it is not a cycle of transactions."""
+    """Return an anomaly's cycles. Return [] if it is not a cycle of transactions.
+
+    A witness has a single cycle in `edges`, or several if the order of some writes is unknown. In that case each entry of `lines` is the
+    cycle that follows from assuming one order of two writes, and `cycles` has further ones.
+    """
     witness = anomaly.witness
     if not witness.get("txns"):
         return []
@@ -57,6 +61,7 @@ def build_cycle_graph(anomaly: Anomaly, drawing: Drawing) -> networkx.MultiDiGra
             graph.add_node(txn["name"], **{field: txn[field] for field in ("process", "ops", "outcome", "value")})
             values[txn["name"]] = txn["value"]
     for edge in drawing.edges:
+        # An rw edge starts at a read, and a wr edge ends at one. All other ends are writes.
         ports = (_find_port(values[edge["from"]], edge, edge["kind"] == "rw"), _find_port(values[edge["to"]], edge, edge["kind"] == "wr"))
         graph.add_edge(edge["from"], edge["to"], kind=edge["kind"], why=edge["why"], assumed=bool(edge.get("assumed")), ports=ports)
     return graph

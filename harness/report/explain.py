@@ -89,7 +89,7 @@ def _load_ops(history: History, indices: Sequence[int]) -> list[Op]:
     """Return the operations at these indices, plus the completions of invocations that are cited without one."""
     quoted = [history.ops[index : index + 1][0] for index in indices if 0 <= index < len(history)]
     seen = {op.index for op in quoted}
-    last: dict[int | str, int] = {}
+    last: dict[int | str, int] = {}  # process -> its latest cited invocation
     unpaired: set[int] = set()
     for op in sorted(quoted, key=lambda op: op.index):
         if op.type == INVOKE:
@@ -192,7 +192,12 @@ def _format_edges(witness: dict[str, Any]) -> list[str]:
 
 
 def _format_states(witness: dict[str, Any]) -> list[str]:
-    """Describe the possible states before the failing window, and why each candidate operation can or cannot come next."""
+    """Describe the states that were possible before the witness of a linearizability violation, and why each operation can or cannot come
+    next.
+
+    The witness's `starts` lists the states, each with the pending operations that had already `acted`. `stuck` is the operation that could
+    not be placed. Each entry of `next` has a candidate (`call`) and the states in which it is `possible` or `impossible`.
+    """
     lines: list[str] = []
     if starts := witness.get("starts"):
         lines += ["", "  What was possible before these operations:"]

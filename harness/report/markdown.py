@@ -11,6 +11,8 @@ from collections.abc import Iterable
 
 from splitbrain.harness.core.util.formatting import escape_line
 
+# Text that cannot be markup: letters, digits, harmless punctuation, a colon before a space, an underscore inside a
+# word.
 PLAIN_TEXT = re.compile(r"(?:[^\W_]|[ .,;()→%-]|:(?= )|(?<=[^\W_])_(?=[^\W_]))*")
 
 

@@ -113,7 +113,7 @@ def describe_model(name: str) -> str:
 
 
 def describe_anomaly(anomaly: Anomaly, own: Mapping[str, str]) -> str:
-    """Return the description of an anomaly. `own` holds the descriptions from users' checkers, which take precedence."""
+    """Return the description of an anomaly. The given descriptions, which come from users' checkers, take precedence."""
     if anomaly.type in own:
         return own[anomaly.type]
     if anomaly.failed and anomaly.type not in ("G1a", "dirty-update"):

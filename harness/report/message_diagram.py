@@ -86,6 +86,7 @@ def _read_calls(history: Path, indices: Sequence[int]) -> list[Call]:
             elif (before := began.pop(op.process, None)) is not None:
                 value = before.value if op.f in ("add", "write", "cas", "echo") else op.value
                 found.append(Call(op.f, op.node or before.node, before.time, op.time, value))
+    # An operation without a completion is assumed to last 10 s.
     found += [Call(op.f, op.node, op.time, op.time + 10**10, op.value) for op in began.values()]
     return sorted(found, key=lambda call: call.began)
 
@@ -101,6 +102,7 @@ def _compile_value_pattern(values: Iterable[Any]) -> re.Pattern[bytes] | None:
 
 
 def _list_keys(call: Call) -> Iterable[Any]:
+    """Return the keys that an operation concerns or, for an add, its element."""
     value = call.value
     if isinstance(value, Mapping) and "key" in value:
         return [value["key"]]
@@ -114,6 +116,7 @@ def _list_keys(call: Call) -> Iterable[Any]:
 def _select_messages(path: Path, opened: int, calls: Sequence[Call]) -> list[JournalEntry]:
     """Return the messages to show, ordered by send time."""
     added = [call.value for call in calls if call.f == "add"][:1]
+    # Convert the operations' times to the network's clock.
     spans = [(call.began - opened - EARLY_NS, call.ended - opened + LATE_NS) for call in calls]
     whole = (min(first for first, _ in spans), max(last for _, last in spans))
     call_filters = [(call, span, _compile_value_pattern(_list_keys(call))) for call, span in zip(calls, spans, strict=True)]
@@ -132,6 +135,8 @@ def _select_messages(path: Path, opened: int, calls: Sequence[Call]) -> list[Jou
             if not whole[0] <= entry.sent <= whole[1]:
                 continue
             body = line.partition(b'"body":')[2]
+            # Keep the operations' requests, the replies to those, and messages between nodes that mention the same keys or
+            # values.
             if is_client(entry.src):
                 if any(_is_request_of(entry, call, span) and (keys is None or keys.search(body)) for call, span, keys in call_filters):
                     requests.append(entry)
@@ -141,6 +146,7 @@ def _select_messages(path: Path, opened: int, calls: Sequence[Call]) -> list[Jou
                     requests.append(entry)
             elif value_pattern is not None and any(first <= entry.sent <= last for first, last in windows) and value_pattern.search(body):
                 between.append(entry)
+    # Clients' messages have priority. Messages between nodes fill the remaining lines.
     return sorted([*requests, *between[: max(0, MAX_MESSAGES - len(requests))]], key=lambda entry: entry.sent)
 
 
@@ -150,8 +156,9 @@ def _is_request_of(entry: JournalEntry, call: Call, span: tuple[int, int]) -> bo
 
 
 def draw_messages(entries: Sequence[JournalEntry], opened: int = 0) -> list[str]:
-    """Return a line for each message. `opened` is the run time at which the network's clock starts."""
+    """Return a line for each message. The second argument is the run time, in ns, at which the network's clock starts."""
     names = {name: None for entry in entries for name in (entry.src, entry.dest)}
+    # Columns: clients first, then nodes n1, n2, ..., then other services.
     order = sorted(names, key=lambda name: (not is_client(name), not re.fullmatch(r"n\d+", name), len(name), name))
     column = {name: COLUMN_WIDTH // 2 + at * COLUMN_WIDTH for at, name in enumerate(order)}
     lines = [f"{'':>10}  " + "".join(name.center(COLUMN_WIDTH) for name in order).rstrip()]
@@ -161,6 +168,7 @@ def draw_messages(entries: Sequence[JournalEntry], opened: int = 0) -> list[str]
             lane[at] = "│"
         start, end = column[entry.src], column[entry.dest]
         step = 1 if end > start else -1
+        # The arrow of a lost message stops short of its destination.
         stop = end - 3 * step if entry.lost else end
         for at in range(start + step, stop, step):
             lane[at] = "┼" if lane[at] == "│" else "─"

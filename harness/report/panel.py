@@ -1,6 +1,6 @@
 """Defines panels, the pluggable parts of a report that the terminal, report.md and report.html all show.
 
-A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.collect_panels`. It turns a run's
+A panel is a function `panel(run) -> Iterable[Panel]`, registered in the entry point group `splitbrain.panels`. It turns a run's
 data into text and plots, and never affects the verdict.
 """
 

@@ -89,7 +89,7 @@ def _build_fallback_verdict(results: Results) -> tuple[str, str]:
 
 
 def _describe_run(results: Results) -> Iterator[tuple[str, str]]:
-    """Yield the parts that a run's summary has regardless of its verdict."""
+    """Yield the parts that a run's summary has regardless of its verdict. Parts with an empty text are dropped later."""
     yield "cut short", "" if results.valid is not False and "cut short" in results.reason else results.cut_short
     yield "left", _describe_leftovers(results)
     yield "two primaries", describe_multiple_primaries(results.several_primaries)
@@ -112,10 +112,13 @@ def format_labelled(label: str, text: str = "") -> str:
 
 
 def _describe_invalid(results: Results) -> Iterator[tuple[str, str]]:
+    # The first line names the worst finding: lost data if there is any, else the most severe type. The rest go under
+    # "also".
     lost = describe_lost_data(results)
     types = results.broken or sorted(results.counts) or sorted({anomaly.type for anomaly in results.anomalies})
     types = sorted(types, key=lambda type_: SEVERITY_ORDER.index(type_) if type_ in SEVERITY_ORDER else len(SEVERITY_ORDER))
     builtin_types = [type_ for type_ in types if type_ not in results.meanings]
+    # The sentences about lost data already describe these types.
     covered_types = [
         type_
         for type_ in builtin_types
@@ -191,6 +194,7 @@ def _describe_type(results: Results, type_: str) -> str:
     """Describe an anomaly type, as in `a read returned a value that had been overwritten (stale-read, on 34 of 64 keys)`."""
     kind = _find_commonest_kind(results, type_)
     alike = [anomaly for anomaly in results.anomalies if anomaly.type == type_ and kind in (None, anomaly.kind)]
+    # Prefer an anomaly that is not explained by a failed write, since that has its own description.
     usual = min(alike, key=lambda anomaly: bool(anomaly.failed), default=Anomaly(type_, "", kind=kind))
     phrases, name = describe_anomaly(usual, results.meanings), _format_name(results, type_)
     if not phrases and type_ in results.meanings:
@@ -221,6 +225,7 @@ def format_key_count(results: Results, type_: str) -> str:
     """Return a suffix such as `, on 34 of 64 keys`, if keys are checked separately."""
     for checker in results.checkers.values():
         keys, found = (checker.get("facts") or {}).get("keys"), (checker.get("counts") or {}).get(type_, 0)
+        # Each key has at most one such finding. Mention keys only if there are several.
         if type_ == "nonlinearizable" and isinstance(keys, int) and keys >= found > 0 < keys - 1:
             return (
                 f", on {found:,} of {keys:,} "

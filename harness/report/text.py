@@ -75,6 +75,7 @@ def _format_examples(results: Results) -> Iterator[str]:
 
 def _choose_examples(anomalies: list[Anomaly]) -> list[Anomaly]:
     """Choose the anomalies to show, preferring the first of each kind: three lost writes say no more than one."""
+    # Reversed, so that the lowest index of each kind is the one that stays.
     first = {(anomaly.type, anomaly.kind): number for number, anomaly in reversed([*enumerate(anomalies)])}
     ranked = sorted(range(len(anomalies)), key=lambda number: (number not in first.values(), number))
     return [anomalies[number] for number in sorted(ranked[:MAX_EXAMPLES])]

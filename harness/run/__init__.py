@@ -1,1 +1,5 @@
-"""Executes a plan. Start with `single_run.py` for the overall steps and `orchestrator.py` for the phases of a run."""
+"""Executes a plan: brings the cluster up, drives clients and faults, and records the history.
+
+Start with `orchestrator.py` for the phases of a run, `load_driver.py` for the load, and `interpreter.py` for the loop that dispatches
+operations. The steps before and after a run are in `experiments/single_run.py`.
+"""

@@ -1,9 +1,9 @@
 """The worker of one client thread: opens the client, applies operations, and classifies each outcome as ok, fail or info.
 
-A wrong `fail` makes a verdict wrong, so exceptions are classified here, from each client's error table. `fail` must be certain: the
-exception is Definite or listed as definite in the table, or the workload declares the operation read-only. A failed open is also `fail`,
-since nothing was sent, and is followed by a backoff so that a dead node is not tried thousands of times. Everything else is `info`, and
-keeps the operation's value.
+`fail` means that the operation certainly had no effect, and a wrong `fail` makes the verdict wrong. So an exception gives `fail` only if it
+is Definite, if the client's error table (its attribute `errors`) lists it as definite, or if the workload declares the operation read-only.
+A failed open is also `fail`, since nothing was sent. It is followed by a backoff, so that a dead node is not tried thousands of times.
+Everything else is `info`, and keeps the operation's value.
 """
 
 from __future__ import annotations
@@ -31,8 +31,10 @@ BUILTIN_CLIENT_PREFIX = "splitbrain.targets."  # built-in clients cancel their o
 class ClientWorker:
     """Runs the operations of one client thread.
 
-    `open_client(node)` creates a client that is not yet open. `runs(node)` is called before each operation. A call that timed out may still
-    be running during the next one. It then belongs to an older `generation`, and must not change the worker's state.
+    `open_client(node)` creates a client that is not yet open. `runs(node)` is a callback that announces each operation before it starts.
+
+    A call that timed out may still be running during the next one. To tell them apart, each call remembers the `generation` in which it
+    began, and giving up on a call increments that counter. A call of an older generation must not change the worker's state.
     """
 
     def __init__(
@@ -48,11 +50,11 @@ class ClientWorker:
         self.client: Any = None
         self.connected_node = node  # the node that the client is connected to
         self.backoff_s = 0.0
-        self.not_before = 0.0
+        self.not_before = 0.0  # time.monotonic() before which no client is opened
         self.lock = threading.Lock()  # protects `client` and the next two: a blocking call runs in its own thread
         self.generation = 0  # incremented by `retire`
         self.opening = False  # the call in progress has no client yet, so it has sent nothing
-        self.closing: set[asyncio.Task[None] | threading.Thread] = set()
+        self.closing: set[asyncio.Task[None] | threading.Thread] = set()  # background closes of old clients
         self.started: Tasks = set()  # the tasks that the call in progress has started
 
     def invoke(self, op: Op) -> Any:
@@ -62,6 +64,7 @@ class ClientWorker:
     async def _invoke(self, op: Op, generation: int) -> Op:
         node, client = op.node or self.node, self.client
         self.runs(node)
+        # Open a client first if the last one was retired, or if this operation is for another node.
         if client is None or self.connected_node != node:
             client = None
             try:
@@ -79,6 +82,7 @@ class ClientWorker:
             if not self._adopt_client(client, node, generation):
                 return self._make_completion(op, FAIL, "no-client: given up")
         try:
+            # Only for other people's clients, track the tasks that the call starts (see call_tasks.py).
             if type(client).__module__.startswith(BUILTIN_CLIENT_PREFIX):
                 answer = self.workload.apply(client, op)
                 if inspect.isawaitable(answer):
@@ -115,6 +119,7 @@ class ClientWorker:
         return self._handle_result(op, answer)
 
     def _begin_open(self, generation: int) -> None:
+        """Mark the call as opening a client, and close the previous client."""
         with self.lock:
             if self.generation != generation:  # abandoned already: the client and `opening` belong to the next call
                 return
@@ -146,6 +151,7 @@ class ClientWorker:
     def _handle_error(self, op: Op, error: BaseException, client: Any, generation: int) -> Op:
         table = getattr(client, "errors", None)
         definite = table.definite if table is not None else ()
+        # An explicit Definite or Indefinite overrides the table.
         certain = isinstance(error, Definite) or (not isinstance(error, Indefinite) and isinstance(error, definite))
         if not isinstance(error, Definite) and self.generation == generation:
             self.retire()  # the state of the connection is unknown, so it is not used again

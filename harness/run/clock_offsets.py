@@ -39,13 +39,19 @@ async def watch_clocks(plane: FaultPlane, nodes: Sequence[str], emit: Emit) -> N
             fields = compute_offsets(answer["nodes"], sent, time.time_ns())
         except Exception as error:  # lost host, restarting agent: these figures are only for the report
             fields = {"nodes": {}, "unread": dict.fromkeys(nodes, str(error).partition("\n")[0] or type(error).__name__)}
+        # Forget the pids of nodes that could not be read, so that the next turn looks them up again.
         pids = {node: found for node, found in pids.items() if node in fields["nodes"]}
         emit("offset", fields)
         await asyncio.sleep(max(0.0, SAMPLE_INTERVAL_S - (time.monotonic() - begun)))
 
 
 def compute_offsets(found: Mapping[str, Any], sent: int, back: int) -> dict[str, Any]:
-    """Convert agents' clock readings into the fields of an `offset` event. `sent` and `back` bracket the request on our clock, in ns."""
+    """Convert agents' clock readings into the fields of an `offset` event.
+
+    Each node's reading has either `why` (the clock could not be read), or `low` and `high` (bounds of the node's offset from the agent's
+    clock), `now` (the agent's clock) and `boot` (the boot id of the agent's machine). The other two arguments are our clock when the
+    request was sent and when its answer arrived. All times are in ns.
+    """
     boot = (
         BOOT_ID_FILE.read_text().strip() if BOOT_ID_FILE.exists() else ""
     )  # a controller without Linux does not share its clock with an agent
@@ -54,6 +60,8 @@ def compute_offsets(found: Mapping[str, Any], sent: int, back: int) -> dict[str,
         if "why" in read:
             fields.setdefault("unread", {})[node] = read["why"]
             continue
+        # Bound the agent's offset from us. The same boot id means the same clock. Otherwise the agent read its clock at
+        # some moment of the round trip.
         low, high = (0, 0) if read["boot"] == boot else (read["now"] - back, read["now"] - sent)
         fields["nodes"][node] = [round((read["low"] + low) / 1e6, 3), round((read["high"] + high) / 1e6, 3)]
     return fields

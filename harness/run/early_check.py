@@ -1,7 +1,8 @@
 """Checks a run while it is in progress, so that --stop-on-anomaly can end it at the first confirmed violation.
 
-Once an anomaly is certain, more load is wasted time, especially in a series of runs. A violation that the run's checkers find in a prefix
-of the history remains one in the whole. They check a copy of the history, in a separate process that is mostly idle.
+Once an anomaly is certain, more load is wasted time, especially in a series of runs. Stopping is sound because a violation in a prefix of
+the history is also a violation in the whole history. The run's checkers work on a copy of the history, in a separate process that is mostly
+idle.
 """
 
 from __future__ import annotations
@@ -36,7 +37,8 @@ class EarlyViolation(msgspec.Struct):
 async def wait_for_violation(folder: Path, hint: Callable[[], bool]) -> EarlyViolation:
     """Check the run periodically, and return its first confirmed violation.
 
-    `hint` is polled between checks. The first time it is true, the next check starts immediately.
+    The callback is a cheap test for a suspected violation, and is polled between checks. The first time that it returns True, the next
+    check starts immediately.
     """
     hinted = False
     with tempfile.TemporaryDirectory(prefix="splitbrain-") as copy, contextlib.closing(_CheckerProcess(folder, Path(copy))) as checker:

@@ -1,10 +1,12 @@
 """Waits for replicas to catch up before the final reads, so that late data is not reported as lost.
 
-A replica in the middle of a full resync lacks thousands of writes that are all safe, and has them a moment later. The wait uses the
-target's `in_sync` if it has one, otherwise replica dumps (`convergence.py`), and otherwise repeats the final reads while nodes disagree.
+A replica in the middle of a full resync lacks thousands of writes that are all safe, and has them a moment later. There are three ways to
+wait, in order of preference: poll the target's `in_sync` hook, compare dumps of the replicas (`convergence.py`), or repeat the final reads
+while nodes disagree.
 
-This hides no anomaly. The wait is limited by --final-wait, ends early if nothing changes any more, and is reported. Data that is on no node
-is still lost, and data that the first read misses and a later one has is a stale read.
+Waiting hides no anomaly. Data that is on no node is still reported as lost, and data that the first read misses and a later one has is
+reported as a stale read. The wait is limited by --final-wait and appears in the report. The last two ways also give up when nothing changes
+any more.
 """
 
 from __future__ import annotations
@@ -73,6 +75,8 @@ async def wait_until_replicas_equal(looks: Convergence, limit_s: float) -> Final
     looks.healed_event.set()
     while True:
         waited_s = time.monotonic() - begun
+        # `.looks` counts the comparisons, and only one made since this wait began is trusted. `silent` has the nodes that
+        # gave no dump, `apart` the differences, and `still_s` the time without progress.
         if looks.looks > before and looks.silent:
             return None
         equal = looks.looks > before and not looks.apart
@@ -85,13 +89,13 @@ async def wait_until_replicas_equal(looks: Convergence, limit_s: float) -> Final
 
 
 class FinalAnswers:
-    """Collects each node's answer to each read of the final phase."""
+    """Collects each node's answer to each read of the final phase. A read is identified by the JSON of its `f` and `value`."""
 
     def __init__(self, read_only: frozenset[str]) -> None:
         self.read_only = read_only
         self.given: dict[Hashable, dict[str, Hashable]] = {}  # read -> node -> hash of its answer, or None if it has not answered
-        self._fields: dict[Hashable, dict[str, Any]] = {}
-        self._open: dict[Any, tuple[Hashable, str]] = {}
+        self._fields: dict[Hashable, dict[str, Any]] = {}  # read -> the fields of its invocation, for repeating it
+        self._open: dict[Any, tuple[Hashable, str]] = {}  # process -> (its pending read, the node that was asked)
 
     def observe(self, op: Op) -> None:
         """Record an op of the final phase."""
@@ -112,6 +116,7 @@ class FinalAnswers:
         """Return a generator that repeats these reads on each node, distributed over the threads."""
         nodes = sorted({node for by_node in questions.values() for node in by_node})
         work: list[list[gen.Generator]] = [[] for _ in range(min(threads, len(nodes)))]
+        # Deal the nodes out to the threads in turn. All reads of one node go to one thread.
         for number, node in enumerate(nodes):
             fields = [{**self._fields[question], "node": node} for question, by_node in questions.items() if node in by_node]
             work[number % len(work)] += [gen.until_ok(gen.limit(MAX_READ_ATTEMPTS, gen.repeat(each))) for each in fields]
@@ -123,7 +128,7 @@ async def repeat_final_reads(
 ) -> FinalWaitResult:
     """Repeat the final reads on which nodes disagree, until they agree, nothing changes any more, or the time is up.
 
-    `read` runs a generator for at most the given number of seconds.
+    The callback runs a generator for at most the given number of seconds.
     """
     begun = last_progress = time.monotonic()
     disputed, pause_s = answers.find_disagreements(), PAUSE_S

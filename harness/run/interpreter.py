@@ -46,7 +46,13 @@ MAX_BURST = 64  # dispatches in a row before yielding to the event loop
 
 
 class InterpreterStats(msgspec.Struct):
-    """Statistics of a run. Lag is how late due operations were dispatched; it can hide anomalies but not cause false ones."""
+    """Statistics of a run.
+
+    abandoned    operations that timed out
+    lag_*        how late due operations were dispatched; lag can hide anomalies but not cause false ones
+    stopped      the generator was ended by the `stop` event
+    out_of_time  the generator was ended by its deadline
+    """
 
     invocations: int = 0
     abandoned: int = 0
@@ -67,7 +73,11 @@ class _InFlight:
 
 
 class Interpreter:
-    """Runs generators against one set of workers. `run` may be called repeatedly, and continues the same history and processes."""
+    """Runs generators against one set of workers. `run` may be called repeatedly, and continues the same history and processes.
+
+    Client threads are numbers, and nemesis threads are strings. `clock` returns ns since the start of the run. `observe` is called with
+    each recorded op, and `say` with the text of each log operation.
+    """
 
     def __init__(
         self,
@@ -89,10 +99,10 @@ class Interpreter:
         # Timeout queues for clients and for nemeses. Within each, operations have the same timeout, so appending keeps it
         # sorted by deadline.
         self.timeout_queues: tuple[deque[_InFlight], deque[_InFlight]] = (deque(), deque())
-        self.done: deque[tuple[_InFlight, Op]] = deque()
+        self.done: deque[tuple[_InFlight, Op]] = deque()  # (call, its completion): returned, but not yet recorded
         self.notifications: deque[Op] = deque()
-        self.wake = asyncio.Event()
-        self.lags: deque[int] = deque(maxlen=100_000)
+        self.wake = asyncio.Event()  # set whenever the loop may have something to do
+        self.lags: deque[int] = deque(maxlen=100_000)  # of the latest dispatches, in ns
         self.totals = InterpreterStats()
         self.blocking_threads: dict[Thread, _BlockingThread] = {}
         self.loop: asyncio.AbstractEventLoop | None = None
@@ -146,8 +156,10 @@ class Interpreter:
         self.wake.set()
 
     async def _run(self, current: Generator, end: int) -> None:
+        """Run the scheduling loop until the generator is exhausted, `stop` is set, or the clock reaches the deadline."""
         ctx, stop, burst, due = self.ctx, self.stop, 0, 0  # due: when the next op should be dispatched
         while True:
+            # Completions come first, so that the generator sees every free thread when it chooses the next operation.
             current = self._complete_all(current)
             now = ctx.time = self.clock()
             if now >= end or (stop is not None and stop.is_set()):
@@ -156,6 +168,7 @@ class Interpreter:
                 self._abandon_all(current)
                 return
             op, successor = current.op(ctx)
+            # Exhausted. Operations in flight must still complete or time out.
             if op is None:
                 if not self.in_flight:
                     return
@@ -163,9 +176,10 @@ class Interpreter:
                 await self._wait(self._next_deadline(end, now))
             elif op is PENDING:
                 current, due = (successor if successor is not None else current), 0
+                # The generator cannot choose yet. It may be waiting for the clock rather than for a completion, so poll.
                 await self._wait(min(PENDING_WAIT_NS, self._next_deadline(end, now)))
             elif op.time > now:
-                # Keep `current`: generators are pure, and a completion in the meantime may change the next operation.
+                # Discard the successor: generators are pure, and a completion in the meantime may change the next operation.
                 due = op.time
                 await self._wait(min(op.time - now, self._next_deadline(end, now)))
             else:
@@ -174,6 +188,8 @@ class Interpreter:
                 current = self._dispatch(op, successor if successor is not None else EXHAUSTED, now)
                 due = 0
                 burst += 1
+                # This branch has no other await. Without one, the tasks just dispatched would not get to run while operations
+                # are due.
                 if burst >= MAX_BURST:
                     burst = 0
                     await asyncio.sleep(0)
@@ -188,6 +204,7 @@ class Interpreter:
         self.journal.flush()
         if self.done or self.notifications:
             return
+        # No wake-up is lost: both queues are filled only on this event loop, and nothing has yielded since the test above.
         self.wake.clear()
         assert self.loop is not None
         handle = self.loop.call_later(ns / SECOND, self.wake.set)
@@ -205,6 +222,7 @@ class Interpreter:
         thread = ctx.thread_of(op)
         assert thread in ctx.free, f"{op} is for a thread that is busy"
         assert op.process == self.process_of[thread], f"{op} is for a process that is retired: {thread} runs {self.process_of[thread]}"
+        # Mark the thread as busy.
         at = ctx.free.index(thread)
         ctx.free = ctx.free[:at] + ctx.free[at + 1 :]
         if op.type in (SLEEP, LOG):
@@ -234,6 +252,7 @@ class Interpreter:
             answer = worker.invoke(op)
         except Exception as error:  # workers should not raise; the outcome is unknown
             answer = _make_unknown_completion(worker, op, f"{type(error).__name__}: {error}")
+        # A worker that answered at once needs no timeout. Its completion is recorded in the loop's next turn.
         if isinstance(answer, Op):
             self.done.append((flight, answer))
         else:
@@ -245,7 +264,7 @@ class Interpreter:
 
     def _run_pseudo_op(self, op: Op, thread: Thread) -> None:
         """Execute a sleep or log operation. These occupy their thread but are not recorded."""
-        flight = _InFlight(op, thread, 1 << 62)
+        flight = _InFlight(op, thread, 1 << 62)  # never times out
         self.ctx.idled += 1
         self.in_flight[thread] = flight
         if op.type == LOG:
@@ -298,6 +317,7 @@ class Interpreter:
         op.process = flight.op.process
         try:
             self.journal.record(op)
+        # The answer cannot be stored, so record the outcome as unknown.
         except NotJson as error:
             op = _make_unknown_completion(self.workers[flight.thread], flight.op, error.seen)
             op.time = ctx.time
@@ -332,11 +352,13 @@ class Interpreter:
         elif worker.blocking:
             # A blocking call cannot be cancelled. Leave its OS thread behind; the next operation gets a new one.
             self.blocking_threads.pop(flight.thread).abandon()
+        # True means that the call was still opening its client, and so has sent nothing.
         if worker.retire():
             return _make_completion(flight.op, FAIL, f"no-client: {why}")
         return _make_unknown_completion(self.workers[flight.thread], flight.op, why)
 
     def _abandon_all(self, current: Generator) -> None:
+        """Give up on every operation in flight, and record its completion."""
         for flight in list(self.in_flight.values()):
             if flight.op.type in (SLEEP, LOG):
                 del self.in_flight[flight.thread]

@@ -27,15 +27,19 @@ SILENT_NS = 2_000_000_000  # after this time without an ok operation a node is c
 
 
 class LiveView:
-    """Shows a run's progress. `text_only` prints a line per phase instead of drawing; `expected` is the consistency model to hold."""
+    """Shows a run's progress.
+
+    `text_only` prints a line per phase instead of drawing, and `silent` suppresses those lines. `expected` is the consistency model that
+    the run is checked against.
+    """
 
     def __init__(self, plan: Plan, text_only: bool, silent: bool = False, expected: str = "linearizable") -> None:
         self.plan, self.text_only, self.silent = plan, text_only, silent
         self.phase, self.phase_since, self.now = "preparing", 0, 0
-        self.counts: dict[str, Counter[str]] = {}
-        self.opened: dict[int | str, int] = {}
+        self.counts: dict[str, Counter[str]] = {}  # f -> type of completion -> count
+        self.opened: dict[int | str, int] = {}  # process -> its pending invocation: the time for a client, the index for a nemesis
         self.recent: deque[tuple[int, int, str]] = deque()  # (completion time, latency ns, type)
-        self.faults: dict[int, str] = {}
+        self.faults: dict[int, str] = {}  # active faults: index of the injection -> description
         self.notes: deque[str] = deque(maxlen=4)
         self.injected: Counter[str] = Counter()
         self.last_ok: dict[str, int] = {}  # node -> when an operation on it succeeded last
@@ -78,6 +82,7 @@ class LiveView:
         elif op.type == OK:
             self.injected[op.f] += 1
             self.faults[index] = f"{op.f} {describe_value(op.value)}".strip()
+            # The fault ended within its own op, as a restart does.
             if isinstance(op.value, dict) and op.value.get("over"):
                 self.faults.pop(index)
         else:

@@ -1,8 +1,9 @@
 """Drives a run's load through its phases: healthy, fault, heal, settle and final reads.
 
 One generator over the client and nemesis threads covers everything before the final reads, so that load and faults follow one schedule and
-written values stay unique and increasing. The load ends with the main nemesis thread, which sleeps through the healthy and fault phases,
-heals everything, sleeps while the system settles, and then ends.
+written values stay unique and increasing. Faults come from the schedule driver, which has a thread for each line (entry) of the schedule.
+One more thread, the main nemesis thread, decides when the load ends: it sleeps through the healthy and fault phases, heals everything, and
+sleeps again while the system settles.
 """
 
 from __future__ import annotations
@@ -85,7 +86,7 @@ class LoadDriver:
         self.stop_load = asyncio.Event()  # set to end the load, after an interruption or a confirmed violation
         self.current_phase = ""
         self.extended_timeout_s = 0.0  # client timeout, if longer than --op-timeout
-        self.start_ns = self.stored_ns = 0
+        self.start_ns = self.stored_ns = 0  # when the fault phase begins; when schedule.toml was last written
         self.nemesis_ops: list[Op] = []
         self.answers: FinalAnswers | None = None  # of the final reads, if they may have to be repeated
         self.convergence: Convergence | None = None
@@ -96,6 +97,7 @@ class LoadDriver:
 
     async def run(self, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> None:
         """Run all phases. An interruption skips to the heal. `recover` waits for the nodes and returns those that do not serve again."""
+        # Build the schedule driver for the fault mechanisms that this cluster really has.
         mechanisms = await self.plane.mechanisms()
         elections, known = self.setup.has_elections(len(list_data_nodes(self.cluster))), list_node_aliases(self.cluster.nodes)
         members = len(make_target_site(self.cluster).nodes)
@@ -104,6 +106,7 @@ class LoadDriver:
         )
         if driver.cuts_clients:
             await self.plane.start_relay()
+        # Record what the run is meant to exercise. The checkers later compare that with what happened.
         self.events.emit("faults", {"faults": driver.possible(mechanisms)})
         self.events.emit("failover", {"T": self.setup.failover_s, "settle_s": self.settle_s})
         workload = None if self.conditions is None else list(self.conditions)
@@ -115,6 +118,7 @@ class LoadDriver:
         journal = Journal(self.folder / "history.jsonl", header)
         workers = self._create_workers(driver, recover)
         interpreter = Interpreter(workers, journal, clock=self.events.now, op_timeout_s=self.plan.op_timeout, observe=self._observe)
+        # Start the background tasks that notify the schedule of events, or end the load early.
         watchers = [asyncio.create_task(self._watch_primaries(interpreter))]
         watchers += [asyncio.create_task(self._watch_ready(node, interpreter)) for fact, node in driver.facts() if fact == "ready"]
         watchers.append(asyncio.create_task(self._stop_on_interrupt()))
@@ -154,6 +158,7 @@ class LoadDriver:
         self.stop_load.set()
 
     def _create_workers(self, driver: Any, recover: Callable[[], Awaitable[list[dict[str, Any]]]]) -> dict[Thread, Any]:
+        # Each thread has its own `session` dict, which outlives the thread's clients.
         def make_opener(session: dict[str, Any]) -> Callable[[str], Any]:
             return lambda node: self.setup.client(self._client_access(node)._replace(session=session))
 
@@ -190,11 +195,16 @@ class LoadDriver:
         load = pace_load(self.workload, plan.rate, plan.seed, self.fixed_load) if plan.rate else None
         if load is not None and self.fixed_load:
             load = gen.time_limit(plan.healthy + plan.time_limit, load)
+        # The main nemesis thread's script: wait out the faults, heal, and then let the load continue for part of the
+        # settling.
         wait = gen.sleep(plan.healthy + plan.time_limit)
         loaded_s = 0.0 if self.fixed_load else self.settle_s * (1 - QUIET_SHARE)
-        settled = gen.log("settled")  # a generator ends when its last op is dispatched; with this one, that is after the sleep
+        settled = gen.log("settled")  # a generator ends when its last op is dispatched, so the sleep must not be last
         faults = gen.any_of(_on_nemesis([wait, HEAL_ALL, gen.sleep(loaded_s), settled]), driver.generator(self.start_ns, end_ns))
+        # A backstop in case something hangs.
         limit_s = plan.healthy + plan.time_limit + self.settle_s + self.healer.limit_s + SLACK_S
+        # Normally the load is endless, and `shortest_any` ends it with the faults. A fixed load has its own time limit and
+        # ends first, which must not cut the heal short.
         both = faults if load is None else (gen.any_of if self.fixed_load else gen.shortest_any)(load, faults)
         await interpreter.run(both, limit_s, self.stop_load)
         struck.cancel()
@@ -276,6 +286,7 @@ class LoadDriver:
         self.nemesis_ops.append(op)
         if self.convergence is not None:
             self.convergence.observe(op)
+        # The only operation recorded for the main nemesis thread is the final heal.
         if op.process == NEMESIS:
             self._enter_phase("heal" if op.type == INVOKE else "settle")
         if op.type != INVOKE and self.events.now() - self.stored_ns > STORE_EVERY_NS:
@@ -361,7 +372,10 @@ class _HealWorker:
         self.unrecovered: frozenset[str] = frozenset()  # nodes that did not serve again
 
     async def invoke(self, op: Op) -> Op:
-        """Heal everything. The completion holds the evidence for each fault that was still active."""
+        """Heal everything. The completion holds the evidence for each fault that was still active.
+
+        In that evidence, `healed` says whether the heal succeeded, and `left` describes what remains broken.
+        """
         try:
             evidence = await self.plane.heal(closing=True)
         except LostError as error:

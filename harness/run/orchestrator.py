@@ -54,6 +54,14 @@ def orchestrate_run(setup: Setup, folder: Path, run_id: str, quiet: bool) -> int
 
 
 class _Orchestrator:
+    """The state of one run, from the start of its cluster to its removal.
+
+    stop         set by a signal; ends the load or the step in progress
+    interrupted  a signal has arrived, so the next one exits at once
+    holding      the run is over, and the cluster is only kept up for --keep
+    came_up      the cluster was created, so an error must say what became of it
+    """
+
     def __init__(self, setup: Setup, folder: Path, run_id: str, quiet: bool) -> None:
         self.setup, self.folder, self.run_id = setup, folder, run_id
         plan = self.plan = setup.plan
@@ -141,6 +149,7 @@ class _Orchestrator:
         from splitbrain.harness.run.load_driver import LoadDriver
 
         plan = self.plan
+        # Create the nodes, or attach to existing ones.
         self.events.phase("cluster-up")
         if (slowdown := measure_slowdown()) >= 2:
             self.view.say(f"this machine is busy: limits for starts and helpers are now {slowdown:g} times as long")
@@ -153,6 +162,7 @@ class _Orchestrator:
             raise SetupError(
                 message, "nothing was run", "its `serves` says which do; attached containers have their service's name as role"
             )
+        # Record the topology. Checkers and reports know the cluster only from these events.
         self.events.emit("nodes", {"nodes": names, "roles": roles, "labels": _collect_labels(self.cluster.nodes), "serving": serving})
         if without_clients := get_non_target_nodes(self.cluster):
             self.events.emit("apart", {"nodes": dict(without_clients)})
@@ -161,6 +171,7 @@ class _Orchestrator:
                 "node connects to them"
             )
         self.events.emit("cluster", self.cluster.describe())
+        # Start the services, and wait until every node is ready. An attached system is already running.
         self.events.phase("target-up")
         if not plan.attach:
             await self._run_with_deadline(UP_LIMIT_S, self.cluster.start(names), "the services did not start")
@@ -170,12 +181,15 @@ class _Orchestrator:
         await self._run_with_deadline(
             ready_s, await_ready(self.target, self.cluster, self.access, self.folder), "the nodes did not become ready"
         )
+        # Versions and settings can only be read from running nodes. The settings may change which model the target
+        # promises.
         await self._record_versions(serving)
         await self._run_with_deadline(
             UP_LIMIT_S, update_promise(self.setup, self.access(serving[0]), self.events.emit), "the settings were not read"
         )
         workload = self.setup.make_workload(serving, self.run_id)
         self.events.emit("clients", {"threads": workload.context.concurrency, "rate": plan.rate, "op_timeout_s": plan.op_timeout})
+        # Either execute the plan's script of steps, or drive load and faults.
         if plan.steps:
             await self._run_directed(serving, workload)
             return
@@ -261,6 +275,7 @@ class _Orchestrator:
         stopped.cancel()
         if task.done():
             return task.result()
+        # Timed out or interrupted. Wait for the cancellation, so that the step does not overlap the tear-down.
         task.cancel()
         with contextlib.suppress(asyncio.CancelledError, Exception):
             await task
@@ -296,12 +311,16 @@ class _Orchestrator:
             self.events.emit("left-behind", {"says": f"{error.seen}; run `splitbrain heal`"})
             print(error, file=sys.stderr, flush=True)
         self.events.phase("end")
+        # What the cluster reported about single nodes is more precise than the general outcome.
         left = [str(event["says"]) for event in self.events.seen if event["event"] == "left-behind" and "node" in event]
         return "; ".join(left) or outcome
 
 
 def _list_effects(setup: Setup) -> frozenset[str]:
-    """Return the effects of the plan's faults. An attached run includes those of a random mix: its cluster warns about restarts."""
+    """Return the effects of the plan's faults, which are the capabilities that they need from the cluster.
+
+    For an attached run this includes the faults that a random mix may choose, so that the cluster can warn about restarts.
+    """
     if not setup.plan.attach or not (setup.plan.nemesis or setup.plan.schedule):
         return setup.effects
     driver = setup.schedule([])

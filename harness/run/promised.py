@@ -17,7 +17,10 @@ from splitbrain.harness.store.resolve import get_promised_model
 
 
 async def update_promise(setup: Setup, access: Access, emit: Callable[[str, Mapping[str, Any]], Any]) -> None:
-    """Let the target read its settings from a node that is ready, and correct the plan's promise. Raises the target's UsageError."""
+    """Let the target read its settings from a node that is ready, and correct the plan's promise.
+
+    Emit `waived` if the user's options give up the target's usual guarantee. A UsageError of the target is passed on.
+    """
     await call_hook(setup.target.read_settings, access)
     model = get_promised_model(setup.target, setup.workload, setup.options)
     if model != setup.plan.promised:

@@ -31,9 +31,10 @@ from splitbrain.harness.store.resolve import (
 class Setup(NamedTuple):
     """A plan with its names resolved.
 
-    workload    its class; it is created with `options` once the serving nodes are known
+    workload    the workload's class; it is created with `options` once the serving nodes are known
+    cluster     the cluster's class
     nodes       names of the nodes that the cluster will create; [] if the run attaches to existing ones
-    effects     the effects of the requested faults, which the cluster must support
+    effects     what the requested faults need the cluster to support, such as "process" or "disk:power"
     """
 
     plan: Plan
@@ -54,7 +55,10 @@ class Setup(NamedTuple):
         return members > 1 and bool(getattr(self.target, "elections", True))
 
     def schedule(self, nodes: Sequence[str], **known: Any) -> Any:
-        """Return the driver of the plan's faults for these nodes, passing `known` on to it. Raise UsageError for an impossible fault."""
+        """Return the driver of the plan's faults for these nodes. Raise UsageError for an impossible fault.
+
+        Keyword arguments are passed on to the driver. They hold what is known about the running cluster, such as its fault mechanisms.
+        """
         plan = self.plan
         arguments = {"nemesis": plan.nemesis, "schedule": plan.schedule, "interval_s": plan.interval, "seed": plan.seed}
         arguments["own"] = plan.own_faults

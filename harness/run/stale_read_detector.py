@@ -23,9 +23,9 @@ class _KeyState:
 
     def __init__(self) -> None:
         self.done: dict[Hashable, int] = {}  # value -> index at which its write was acknowledged
-        self.newest = -1  # latest invocation among acknowledged writes
+        self.newest = -1  # index of the latest invocation among acknowledged writes
         self.added = 0  # how many adds were acknowledged
-        self.given_up = False
+        self.given_up = False  # the key had an unsupported operation
 
 
 class StaleReadDetector:
@@ -49,12 +49,15 @@ class StaleReadDetector:
         if watched.given_up:
             return
         if op.type == INVOKE:
+            # Remember what a read that begins now must reflect: for a set, the number of acknowledged adds; for a register,
+            # the newest acknowledged write.
             known = watched.added or watched.newest
             self._open[op.process] = (op.index, known if op.f == "read" else 0)
         elif (begun := self._open.pop(op.process, None)) is not None and op.type == OK:
             self._on_ok(op, key, value, watched, *begun)
 
     def _get_key_state(self, key: Hashable) -> _KeyState:
+        """Return the key's state, creating it if necessary, and mark the key as most recently used."""
         watched = self._keys[key] = self._keys.pop(key) if key in self._keys else _KeyState()
         if len(self._keys) > MAX_KEYS:
             _forget_half(self._keys)
@@ -81,6 +84,6 @@ class StaleReadDetector:
 
 
 def _forget_half(known: dict[Hashable, Any]) -> None:
-    """Remove the older half of the entries in one go, because finding only the oldest takes as long."""
+    """Remove the older half of the entries in one go, because removing only the oldest would take as long."""
     for each in list(known)[: len(known) // 2]:
         del known[each]

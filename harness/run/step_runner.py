@@ -53,12 +53,13 @@ class StepRunner:
     ) -> None:
         self.steps, self.nodes, self.workload, self.open_client = steps, list(nodes), workload, open_client
         self.events, self.folder, self.observe = events, folder, observe
-        self.control_clients: dict[str, Any] = {}
+        self.control_clients: dict[str, Any] = {}  # node -> the connection that sends it directives
         self.requests_received = dict.fromkeys(nodes, 0)  # number of client requests that each node received
+        # Reversed, so that each client maps to the node of its first call.
         calls = {step.client: step.node for step in reversed(steps) if isinstance(step, Call)}
         names = dict.fromkeys(step.client for step in steps if isinstance(step, Call))
         self.clients = {name: _Client(i, ClientWorker(workload, open_client, calls[name])) for i, name in enumerate(names)}
-        self.held: list[str] = []
+        self.held: list[str] = []  # message types that wait until a step delivers them
         self.isolated: set[str] = set()
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -122,6 +123,7 @@ class StepRunner:
         return problem
 
     async def _call(self, step: Call) -> str:
+        """Send a client's request, and wait until its node has received it. Return why that was impossible, or ""."""
         client = self.clients[step.client]
         if client.call is not None:
             return f"{step.client}'s request before this one is not answered"
@@ -135,6 +137,8 @@ class StepRunner:
         while not client.number:
             # Check this before asking the node: a client may answer by itself, or have no connection, and send nothing
             is_done = client.call.done()
+            # The directive "settle" returns once the node is idle. `came` counts the client requests that it has received.
+            # Requests are sent one at a time, so the new count is this request's number.
             received = (await self.control_clients[step.node].direct("settle"))["came"]
             if received > self.requests_received[step.node]:
                 self.requests_received[step.node] = client.number = received
@@ -144,6 +148,7 @@ class StepRunner:
         return ""
 
     async def _deliver(self, step: Deliver) -> str:
+        """Deliver the held messages that a step selects. Return why that was impossible, or ""."""
         client = self.clients[step.client]
         selector = {"requests": client.requests, "kind": step.op, **({"to": step.to} if step.to else {})}
         selector.update({} if step.value is msgspec.UNSET else {"value": step.value})
@@ -183,6 +188,7 @@ class StepRunner:
         for node, director in self.control_clients.items():
             unanswered = (await director.direct("settle"))["unanswered"]
             for client in self.clients.values():
+                # The node has sent the answer, so waiting for it cannot block.
                 if client.node == node and client.number not in unanswered:
                     await self._await_answer(client)
 

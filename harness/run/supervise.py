@@ -44,7 +44,11 @@ class ProcessExit(NamedTuple):
 
 
 def supervise(enclose: Callable[[Main], int], main: Main) -> ProcessExit:
-    """Run `enclose(main)` in a child; `enclose` may fork again. Signals for the command reach the child exactly once."""
+    """Run `enclose(main)` in a child process, and return how it ended.
+
+    `enclose` sets up the environment for `main`, such as a local cluster's namespaces, and may fork again. Signals for the command reach
+    the child exactly once.
+    """
     with tempfile.TemporaryFile() as stacks, mmap.mmap(-1, 2) as record:  # `record` is shared with the child: (has returned, exit code)
 
         def recorded() -> int:
@@ -68,6 +72,7 @@ def supervise(enclose: Callable[[Main], int], main: Main) -> ProcessExit:
             return code
 
         status, interrupted = _fork_and_wait(enclosed)
+        # Without the record the process died before it could return, whatever its exit code says.
         if record[0]:
             return ProcessExit(record[1], interrupted=interrupted)
         if interrupted and status == EXIT_INTERRUPTED:  # the second Ctrl-C ends it at once
@@ -138,6 +143,7 @@ def _describe_crash(status: int, traceback: str) -> str:
     message = f"the run's process was killed by {format_signal(status - 128)}"
     if status - 128 == signal.SIGKILL:
         return f"{message}, as when memory runs out"
+    # faulthandler lists the crashing thread under "Current thread", innermost frame first.
     _, found, current = traceback.partition("Current thread")
     frame = _FRAME.search(current.partition("\n\n")[0]) if found else None
     return f"{message} in {frame[3]} ({'/'.join(frame[1].split('/')[-2:])}, line {frame[2]})" if frame else message

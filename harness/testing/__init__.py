@@ -1,1 +1,1 @@
-"""Integration with a project's own test suite: the Python functions `run` and `check`, and fixtures for pytest."""
+"""Integration with a project's own test suite: the functions `splitbrain.run` and `splitbrain.check`, and the pytest plug-in."""

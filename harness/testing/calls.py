@@ -76,6 +76,7 @@ def run(
     for name, value in settings.items():
         flag = f"--{name.rstrip('_').replace('_', '-')}"
         value = [f"{key}={_format_argument(each)}" for key, each in value.items()] if isinstance(value, Mapping) else value
+        # A list repeats its option, True gives a bare flag, and False or None leaves the option out.
         for each in value if isinstance(value, list | tuple) else [value]:
             command += [flag] if each is True else [] if each is False or each is None else [flag, _format_argument(each)]
     code, out, err = _run_process(command)

@@ -41,6 +41,7 @@ def doctor_command(ssh: Ssh, cluster: str = "") -> int:
             mark, fix = ("[green]yes[/]", "") if diagnosis.good else ("[yellow]no[/]", diagnosis.mend)
             table.add_row(mark, diagnosis.what, diagnosis.says, fix)
         console.print(table)
+        # The first diagnosis says whether the cluster works at all.
         if diagnoses and diagnoses[0].good:
             usable += 1
             working.append(name)

@@ -30,7 +30,7 @@ from splitbrain.harness.store.results import Results
 
 
 class OutputOptions(NamedTuple):
-    """The output options of `explain_anomaly`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
+    """The output options of `splitbrain explain`. `most` limits the anomalies shown; `patience` limits --minimize, in seconds."""
 
     minimize: bool = False
     out: Path | None = None

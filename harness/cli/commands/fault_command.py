@@ -37,7 +37,7 @@ def fault_command(
 ) -> int:
     """Inject the fault. Return 0 if it was verified and then healed, otherwise 2.
 
-    `lasts` is the value of --for, `target` a node selector, and `given` the -p parameters.
+    The arguments after the plan are the values of --for, --nodes, --target (a node selector), -p, --quiet and --json.
     """
     from splitbrain.harness.cli.diagnostics.manual_fault import run_manual_fault
     from splitbrain.harness.cli.diagnostics.view import FaultView

@@ -1,7 +1,7 @@
 """`splitbrain heal`: removes what killed runs left behind.
 
-Leases and watchdogs undo faults automatically, but containers, networks and stopped services need this command. Each cluster finds its
-leftovers by label. Runs that are still running are skipped unless --all is given.
+Faults are undone automatically, by a watchdog or when their time limit (lease) expires. Containers, networks and stopped services need this
+command. Each cluster finds its leftovers by label. Runs that are still running are skipped unless --all is given.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`splitbrain look`: detects the systems in a compose project or on ssh hosts, and prints the command that would test them.
 
-It also completes the plan of a `splitbrain run` that names no target. Detection is done by `look.py`. A printed command must do the same as
-the run that printed it.
+It also completes the plan of a `splitbrain run` that names no target. Such a run prints the equivalent explicit command, which must behave
+the same. Detection is done by `look.py`, whose `SystemReport` explains the fields used here.
 """
 
 from __future__ import annotations
@@ -174,7 +174,7 @@ def _exclude_harmful_faults(plan: Plan, found: SystemReport) -> bool:
 
     Harmful faults are only injected when requested by name.
     """
-    # ALWAYS_LOSING faults are never part of a mix, so they need no replacement.
+    # faults that are always destructive are never part of a mix
     is_harmful = bool(found.losing.keys() - ALWAYS_DESTRUCTIVE_FAULTS or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
     if is_harmful:
         plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *found.faults]))
@@ -193,6 +193,7 @@ def format_run_command(plan: Plan, found: SystemReport) -> str:
         "--workload": completed.workload,
     }
     for option, value in {**named, "--schedule": completed.schedule, "--nemesis": completed.nemesis}.items():
+        # These two options take a comma-separated list. Other lists, such as labels, repeat their option.
         for each in [",".join(value)] if option in ("--containers", "--nemesis") else [value] if isinstance(value, str) else value:
             words += [option, each] if each else []
     if completed.service:

@@ -1,7 +1,8 @@
 """`splitbrain maelstrom test`: translates Maelstrom's options into an ordinary plan and runs it.
 
-The run, its folder and its verdict are like those of any other run. It uses the target `maelstrom`, and each Maelstrom workload maps to one
-of our workloads with certain options.
+The run, its folder and its verdict are like those of any other run. It uses the target `maelstrom`. Each Maelstrom workload, called an
+*api* here, maps to one of our workloads with certain options. The functions take the command's options as a dict, keyed by the parameter
+names in `maelstrom_app.py`.
 """
 
 from __future__ import annotations

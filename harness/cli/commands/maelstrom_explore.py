@@ -67,12 +67,14 @@ def explore_command(plan: Plan, given: Mapping[str, Any]) -> int:
         print(f"{found.says}\n", flush=True)
     plan.target_options["replay"] = text = msgspec.json.encode(found.order).decode()
     if found.played is not None:
+        # Cache the execution, so that the run below records it instead of playing the order again.
         played_orders[text] = found.played
     return run_and_report(plan, True, given["json"], True, given["details"], given["junit"])
 
 
 def _report_no_anomaly(found: ExploreResult, plan: Plan, as_json: bool) -> int:
     """Print the verdict of an exploration that found no anomaly, and return the exit code."""
+    # Valid needs an operation that succeeded, an order with a clear verdict, and no witness that its verifier rejected.
     valid = found.succeeded > 0 and found.undecided < found.orders and REJECTED not in found.reason
     if as_json:
         print(msgspec.json.encode({"valid": valid or "unknown", **msgspec.to_builtins(found)}).decode(), flush=True)
@@ -93,7 +95,7 @@ def _report_no_anomaly(found: ExploreResult, plan: Plan, as_json: bool) -> int:
 
 
 def _explore_and_shrink(setup: Setup, orders: int, base: Order, result: Path, quiet: bool) -> int:
-    """Explore and shrink inside the namespaces. Write the result to the file `result` and return an exit code."""
+    """Explore and shrink inside the namespaces. Write the result to the given file and return an exit code."""
     from splitbrain.harness.maelstrom.explore.search import Player, pin_to_core, search_orders
     from splitbrain.harness.maelstrom.explore.shrink import shrink_order
 

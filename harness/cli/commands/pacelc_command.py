@@ -122,7 +122,10 @@ def _prepare_plans(asked: PacelcOptions) -> tuple[dict[str, Plan], Path]:
 
 
 def select_levels(levels: Mapping[str, Mapping[str, Any]], wanted: str) -> dict[str, Mapping[str, Any]]:
-    """Return the options of the named levels, in that order. The default is all levels or, without any, the one that -o defines."""
+    """Return the options of the levels in a comma-separated list, in that order.
+
+    An empty list means all levels of the target. If the target has none, it means the one level that -o defines.
+    """
     available: dict[str, Mapping[str, Any]] = {**levels, GIVEN: {}}
     named = [name.strip() for name in wanted.split(",") if name.strip()] or list(levels) or [GIVEN]
     for name in named:

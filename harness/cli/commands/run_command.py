@@ -34,7 +34,7 @@ _NOT_IN_PLAN = {"quiet", "details", "junit", "client", "json", "allow_commands",
 
 
 def run_command(given: Mapping[str, Any], explicit: set[str]) -> int:
-    """Build the plan and run it. `given` holds all options, and `explicit` names those that the user typed."""
+    """Build the plan and run it. The arguments are all options by parameter name, and the names of those that the user typed."""
     try:
         plan, allowed = _build_plan(given, explicit)
     except SplitbrainError as error:
@@ -66,6 +66,7 @@ def _expand_stored_run(given: Mapping[str, Any], explicit: set[str]) -> tuple[Ma
     if not given["target"] or not (folder / "plan.toml").is_file():
         return given, explicit
     schedule = folder / "schedule.toml"  # a run that replays the steps of a spec has none
+    # "folder" is not an option. It tells `plan_from_options` that the plan belongs to a stored run.
     given, explicit = {**given, "target": str(folder / "plan.toml")}, explicit | {"folder"}
     if not schedule.is_file() or explicit & {"schedule", "nemesis"}:
         return given, explicit
@@ -225,6 +226,7 @@ def validate_plan(plan: Plan) -> None:
     check_budget(Budget(plan.check_timeout, plan.check_memory_mb))
     if plan.nemesis and plan.schedule:
         raise UsageError("--nemesis and --schedule both choose faults", way_out="give one of them")
+    # These calls only validate: each raises UsageError for a bad value.
     plan.threads(plan.nodes)
     check_consistency(plan.consistency)
     if plan.schedule:

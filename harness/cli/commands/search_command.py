@@ -38,7 +38,7 @@ QUARTERS = 4
 
 
 class SearchOptions(NamedTuple):
-    """The options of `search` that are not part of the plan."""
+    """The options of `search` that are not part of the plan. `for_` is --for, and `stop` is --stop-on-anomaly."""
 
     for_: str
     jobs: int

@@ -1,7 +1,7 @@
 """`splitbrain spec check` and `splitbrain spec replay`.
 
-`run_tlc` runs TLC on each spec in each position (setting) of its switches, to confirm that the model has an anomaly only without its
-pattern. `replay` confirms the same for `quorum_store` by replaying TLC's counterexample on real nodes.
+`spec check` runs TLC on each spec in each position (setting) of its switches, to confirm that the model has an anomaly only without its
+pattern. `spec replay` confirms the same for `quorum_store` by replaying TLC's counterexample on real nodes.
 """
 
 from __future__ import annotations

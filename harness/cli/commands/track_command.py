@@ -64,6 +64,10 @@ def track_command(names: Sequence[str], folder: Path, asked: TrackOptions) -> in
 
 
 def _compute_exit_code(findings: Sequence[Finding], rows: Sequence[TrackResult]) -> int:
+    """Return 1 if a control was invalid, or a finding was missed in runs with a clear verdict.
+
+    Return 0 if every finding was reproduced and every control was valid with coverage, and otherwise 2.
+    """
     matching = [row for finding in findings for row in rows if row.finding == finding.name]
     found = {row.finding for row in matching if row.side == RISKY and row.right}
     controls_pass = all(row.valid is not False for row in matching if row.side != RISKY)

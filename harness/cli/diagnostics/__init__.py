@@ -1,1 +1,1 @@
-"""Commands that work on a cluster without a workload or verdict: `splitbrain fault`, `look`, and the probes of `doctor`."""
+"""The work behind the commands that use a cluster without a workload or verdict: `look`, `fault` and `doctor`."""

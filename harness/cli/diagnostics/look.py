@@ -1,6 +1,7 @@
 """The analysis behind `splitbrain look`: the systems in a project, the roles of its containers, and suitable faults and workloads.
 
-A run without a named target uses the same analysis. It calls only the targets' `recognise` and `survey`, which change nothing.
+A run without a named target uses the same analysis. It calls only two hooks of the targets, and neither changes anything: `recognise`
+identifies a system from its container, and `survey` queries the running system for its roles, settings and data.
 """
 
 from __future__ import annotations

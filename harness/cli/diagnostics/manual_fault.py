@@ -176,6 +176,8 @@ class ManualFault:
         roles = {node.name: node.role for node in cluster.nodes}
         view = View(names, roles, no_primaries, Random(self.seed), ASSUMED_FAILOVER_S).of(cluster)
         (worker,) = driver.workers(cluster.plane, view).values()
+        # Call the nemesis worker directly, with the op that the schedule would generate. Its index, 0, is the id by which
+        # the heal refers to it.
         turn = driver.lines[0].injection(0)
         value = {"line": 0, "target": turn.target, "params": dict(turn.params)}
         instant = bool(getattr(driver.faults[kind], "instant", False))

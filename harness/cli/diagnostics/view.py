@@ -20,7 +20,10 @@ MAX_ROWS_SHOWN = 12
 
 
 class FaultView:
-    """Displays the progress of a manual fault. `text_only` turns off redrawing; `silent` leaves stdout to `--json`."""
+    """Displays the progress of a manual fault. `text_only` turns off redrawing; `silent` leaves stdout to `--json`.
+
+    The `result` that its methods take is a `FaultResult` (`manual_fault.py`).
+    """
 
     def __init__(self, text_only: bool = False, silent: bool = False) -> None:
         self.text_only, self.silent = text_only or not sys.stdout.isatty(), silent

@@ -36,6 +36,7 @@ from splitbrain.harness.report.summary import build_summary_parts
 from splitbrain.harness.report.text import format_details
 from splitbrain.harness.store.files import iter_masked_blocks, list_regular_files
 
+# The op's own `error` field in a history line: it is the last field, or `node` follows it.
 _ERROR_FIELD = re.compile(rb'"error": ?"(?:[^"\\]|\\.)*"(?=, ?"node":|}\s*$)')
 HEADERS = {"X-Content-Type-Options": "nosniff", "X-Frame-Options": "SAMEORIGIN", "Referrer-Policy": "no-referrer"}
 

@@ -172,6 +172,7 @@ def _read_latest_ops(path: Path) -> Iterator[dict[str, Any]]:
     try:
         with path.open("rb") as file:
             file.seek(max(0, path.stat().st_size - TAIL_BYTES), os.SEEK_SET)
+            # The first line is the header or is cut by the seek, and the last may still be incomplete.
             lines = file.read().split(b"\n")[1:-1]
     except OSError:
         return

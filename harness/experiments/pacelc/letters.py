@@ -33,7 +33,7 @@ class Letter(msgspec.Struct):
 
 
 def classify_partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
-    """Return the letter for the partition. `cut` covers the clients of all sides together."""
+    """Return the letter for the partition, given a window for the clients of all sides together and one for each side."""
     for side in sides:
         for f, served in (("reads", side.reads), ("writes", side.writes)):
             if served.asked < MIN_ATTEMPTS:
@@ -52,7 +52,7 @@ def classify_partitioned(cut: Window, sides: Sequence[Window]) -> Letter:
 
 
 def classify_healthy(quiet: Window, trip_ms: float) -> Letter:
-    """Return the letter for normal operation. `trip_ms` is the shortest round trip between two nodes."""
+    """Return the letter for normal operation, given its window and the shortest round trip between two nodes, in ms."""
     for f, served in (("reads", quiet.reads), ("writes", quiet.writes)):
         if served.ok < MIN_OK_OPS:
             return Letter("?", f"only {served.ok} {f} were ok without a partition")

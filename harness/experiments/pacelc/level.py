@@ -115,6 +115,8 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
     calls = list(history.calls())
     behind = measure_read_lags(calls)
     nodes = sorted({call.invoke.node for call in calls if call.invoke.node})
+    # A window begins once its fault is in effect, and for the partition once elections are over. It ends one operation
+    # timeout early, so that all its operations complete within it.
     before = Span(nodes, _find_completion_time(history, delay.invoked), cut.start - _to_ns(DEADLINE_S))
     during = Span(
         nodes,
@@ -126,6 +128,7 @@ def analyze_run(level: str, plan: Plan, folder: Path) -> LevelResult:
     for side in (minority, [node for node in nodes if node not in minority]):
         spans["cut-" + "-".join(side)] = during._replace(nodes=side)
     quiet, in_cut, *sides = (_check_window(history, calls, behind, span, folder / f"{name}.jsonl") for name, span in spans.items())
+    # The shortest possible round trip: both directions with the least delay that jitter allows.
     trip_ms = 2 * get_delay_ms(delay) * (1 - JITTER_SHARE)
     measured = LevelResult(
         level,

@@ -43,11 +43,16 @@ def simulate_visibility_times(times: ReplicaTimes, quorum: Quorum, nodes: int, s
     rng = np.random.default_rng(seed)
     n, r, w = quorum
     shape = (trials, n)
+    # Each array has a row per trial and a column per replica. Nodes 0 to n-1 are the replicas, so a coordinator with a
+    # higher number is none of them.
     writer, reader = (rng.integers(nodes, size=(trials, 1)) == np.arange(n) for _ in range(2))  # which replica is the coordinator
     written = rng.choice(np.asarray(times.peer), shape)
     own = rng.choice(np.asarray(times.own), shape)
+    # Times since the write began. A remote replica stores it after half a round trip, and the W-th answer acknowledges
+    # it.
     stored_at = np.where(writer, own, written / 2)
     acknowledged = np.sort(np.where(writer, own, written), axis=1)[:, w - 1 : w]
+    # Times since the read began. Only the R earliest responses count.
     read_arrives = np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     response_arrives = read_arrives + np.where(reader, 0.0, rng.choice(np.asarray(times.peer), shape) / 2)
     first = np.argsort(response_arrives, axis=1, kind="stable")[:, :r]

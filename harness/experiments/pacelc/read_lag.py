@@ -59,6 +59,8 @@ def measure_read_lags(calls: Iterable[Call]) -> list[ReadLag]:
 def _measure_read(read: Call, writes: _Writes) -> ReadLag:
     assert read.completion is not None
     begun = read.invoke
+    # Count the writes acknowledged before the read began, and how many of them it saw. Values increase, so a read that
+    # returns v has seen every write up to v.
     acknowledged = bisect_left(writes.positions, begun.index)
     if not acknowledged:
         return ReadLag(read, None, 0, 0)

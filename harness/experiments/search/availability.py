@@ -23,7 +23,10 @@ TimedFeature = tuple[str, int]  # a feature, and when it showed
 
 
 def extract_availability_features(history: History, begin: int, end: int) -> Iterator[str]:
-    """Yield features such as `service +++ ++- +-+`: one word per node, saying whether it served (+) or not (-) in consecutive states."""
+    """Yield features such as `service +++ ++- +-+`: one word per node, saying whether it served (+) or not (-) in consecutive states.
+
+    In this example one node served throughout, and the second stopped when the third came back.
+    """
     return (feature for feature, _ in extract_timed_availability(history, begin, end))
 
 
@@ -39,6 +42,7 @@ def extract_timed_availability(history: History, begin: int, end: int) -> Iterat
 
 def _find_states(history: History, begin: int, end: int) -> list[tuple[tuple[str, ...], int]]:
     """Return the sequence of lasting states, each with its start time. A state says for every node whether it served."""
+    # Divide time into steps, and collect for each node the steps in which an operation succeeded.
     served: dict[str, set[int]] = {}
     for op in history.ops:
         if op.is_client and op.node and op.type != INVOKE:
@@ -49,6 +53,8 @@ def _find_states(history: History, begin: int, end: int) -> list[tuple[tuple[str
         tuple(SERVES if {step, step + 1} & steps else FAILS for steps in served.values())  # a gap of one step is noise
         for step in range((end - begin) // STEP_NS - 1)
     ]
+    # Find the stretches of equal states and drop the short ones. That can leave equal neighbours, of which the first is
+    # kept.
     stretches = ((state, list(steps)) for state, steps in groupby(range(len(seen)), seen.__getitem__))
     lasting = [(state, begin + (steps[0] + 1) * STEP_NS) for state, steps in stretches if len(steps) >= MIN_STATE_STEPS]
     return [next(same) for _, same in groupby(lasting, lambda each: each[0])]

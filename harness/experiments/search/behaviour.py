@@ -23,10 +23,11 @@ from splitbrain.harness.experiments.search.availability import TimedFeature, ext
 from splitbrain.harness.history.history import History
 from splitbrain.harness.store.logs import LogLine, ServiceLines
 
-MAX_TEMPLATE_CHARS = 80  # characters of a line's shape
-MAX_LINES_PER_NODE = 20_000  # of each node
+MAX_TEMPLATE_CHARS = 80
+MAX_LINES_PER_NODE = 20_000
 MIN_ORDER_GAP_NS = 300_000_000  # lines that are closer may have come in either order
 _CALENDAR = "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun"
+# months, weekdays, hex ids, and quoted or bracketed text
 _NAMES = re.compile(rf"\b(?:{_CALENDAR})\b|\b[a-f]{{6,}}\b|'[^' ]*'|\"[^\" ]*\"|\([^)]*\)|\[[^\]]*\]")
 _NUMBERS = re.compile(r"[^\s=,;:]*\d[^\s=,;]*")  # any word with a digit
 _REPEATED = re.compile(r"#(?:[\s,:;.-]*#)+")

@@ -1,11 +1,12 @@
 """Composes new schedules step by step: first each move once, then the moves and sequences that promise the most new behaviour.
 
-A move is a kind of fault with its shape and node selector, such as "kill of the primary". The moves are those that a random run of the plan
-would sample. Random faults have fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs to appear, and a
+A *move* is a kind of fault with its shape and node selector, such as "kill of the primary". The moves are those that a random run of the
+plan would sample. Random faults have fixed weights, so a rare one such as a power cut of all nodes takes dozens of runs to appear, and a
 particular pair in a row takes hundreds.
 
-For each step, one candidate per move is generated with a random length and timing. One is then chosen at random, weighted by the scores of
-its traits (`credit.py`).
+A *step* is one use of a move in a schedule, and its *traits* are its move, its length and how it follows the previous step. To choose the
+next step, one candidate per move is generated with a random length and timing. One of them is then picked at random, weighted by how well
+its traits have done so far (`credit.py`).
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from splitbrain.harness.store.plan import Plan
 
 SAMPLE_SIZE = 1000  # roughly this many random faults are sampled to discover the moves
 LENGTHS_T = {"short": (0.2, 0.8), "long": (1.3, 3.0)}  # in failover times: a short fault ends before a failover, a long one does not
-GAP_T = (0.3, 1.0)
+GAP_T = (0.3, 1.0)  # pause before a step that comes after all others, in failover times
 MIN_FAULT_S = 0.4
 ONE, PRIMARY = "one", "primary-or-one"
 AFTER, AT_END, DURING = TIMINGS = ("after", "at the end of", "during")
@@ -80,6 +81,7 @@ def compose_schedule(moves: Moves, prospects: TraitScores, tried: Collection[str
         # The square root flattens the random weights, so that rare moves still get their turn.
         weights = [math.sqrt(len(move.drawn)) * math.prod(map(prospects.score, each.step.traits)) for move, each in choices]
         move, chosen = rng.choices(choices, weights)[0]
+        # The schedule is full when the chosen step no longer fits.
         if placed and chosen.step.at_s + MIN_FAULT_S > moves.limit_s:
             break
         placed.append(chosen)
@@ -88,21 +90,25 @@ def compose_schedule(moves: Moves, prospects: TraitScores, tried: Collection[str
 
 
 def _place_step(move: Move, before: Sequence[_PlacedStep], moves: Moves, may_overlap: bool, rng: Random) -> _PlacedStep:
-    """Create a random step with this move after the steps `before`. If `may_overlap` is true, it may touch or overlap the last one."""
+    """Create a random step with this move, following the steps placed so far. If overlap is allowed, it may touch or overlap the last one."""
     line = dict(rng.choice(move.drawn))
     fault, selector, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
     at_s, for_s = 0.0, max(MIN_FAULT_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
     traits = [move.name, f"{length} {fault}"]
     if before:
         last = before[-1]
+        # Choose how this step follows the last one. Two faults of the same kind are not nested.
         when = rng.choice(TIMINGS if last.step.fault != fault else (AFTER, AT_END)) if may_overlap else AFTER
         at_s = _choose_start(when, before, moves.failover_s, rng)
+        # If both steps hit a single node, choose whether it is the same one. A selector can refer to an earlier line by its
+        # name.
         where = rng.choice(("the same node", "another node")) if selector == ONE and last.whom in (ONE, PRIMARY) and moves.nodes > 1 else ""
         if where:
             line["target"] = last.line["name"] if where == "the same node" else f"one of others of {last.line['name']}"
         traits += [f"{when}, {where}", f"{fault} {when} {last.step.fault}, {where}"]
     for_s = max(MIN_FAULT_S, min(for_s, moves.limit_s - at_s))
     line |= {"name": f"step{len(before) + 1}", "at": round(at_s, 3)}
+    # An instant fault has no duration in the schedule, but still takes up time when later steps are placed.
     if line.pop("instant", False):
         for_s = MIN_FAULT_S
     else:

@@ -1,6 +1,7 @@
 """The corpus of a search: all its runs, how rare each feature is, and which schedule to mutate next.
 
-Each finished run is one line on disk, so a search resumes where it was stopped or killed.
+A *feature* is one thing that the system did in a run (`behaviour.py`). Each finished run is one line on disk, so a search resumes where it
+was stopped or killed.
 
 Sources: the share of features seen only once estimates the chance of seeing a new one (Good, The population frequencies of species, 1953).
 Schedules with rare features are mutated more often, as in AFLFast (Böhme et al., CCS 2016).
@@ -45,8 +46,8 @@ class SearchRun(msgspec.Struct):
     at_s: float
     valid: bool | str | None = None
     broken: list[str] = []
-    first_s: float | None = None
-    run: str = ""
+    first_s: float | None = None  # seconds of load until the first violation
+    run: str = ""  # the name of its folder, if that was kept
     nodes: dict[str, str] = {}
     time_limit: float = 0.0
     steps: list[Step] = []
@@ -96,7 +97,10 @@ class Corpus:
         return TraitScores(((run.steps, run.features) for run in self.runs), self.seen)
 
     def estimate_mutation_share(self) -> float:
-        """Return the share of mutation in the recent yield of mutated and composed schedules, in features seen only once per run."""
+        """Return how productive mutation has recently been compared with composition, from 0 to 1; 0.5 means equally.
+
+        The yield of a strategy is the average number of features in its runs that no other run has shown.
+        """
 
         def yield_per_run(runs: Sequence[SearchRun]) -> float:
             return (1 + sum(self.seen[feature] == 1 for run in runs for feature in run.features)) / (1 + len(runs))

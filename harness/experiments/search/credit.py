@@ -43,10 +43,11 @@ def credit_steps(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], time
     """Return copies of the steps with `struck` and `shown` filled in from their run.
 
     `lines` are the recorded faults. `times` says when each feature first appeared, or None for a feature of the whole run, which all
-    injected steps share. A feature is credited to the steps that were active then or at most `echo_s` before, or else to the last step
-    before it.
+    injected steps share. A feature is credited to the steps that were active at its time, or had ended at most `echo_s` earlier. If there
+    are none, it is credited to the last step that began before it.
     """
     began = [(line["fault"], parse_schedule_time(line["at"])) for line in lines]
+    # A step was injected if the run recorded a fault of its kind at about its time.
     done = [
         msgspec.structs.replace(
             step, shown=[], struck=any(of == step.fault and abs(at - step.at_s) < MATCH_TOLERANCE_S for of, at in began)
@@ -61,7 +62,10 @@ def credit_steps(steps: Sequence[Step], lines: Sequence[Mapping[str, Any]], time
 
 
 class TraitScores:
-    """Scores how promising each trait is. `runs` yields each run's (steps, features); `seen` counts the runs with each feature."""
+    """Scores how promising each trait is, by the *singletons* credited to steps with it: features that only one run has shown.
+
+    `runs` yields each run's (steps, features), and `seen` counts the runs that showed each feature.
+    """
 
     def __init__(self, runs: Iterable[tuple[Sequence[Step], Sequence[str]]], seen: Mapping[str, int]) -> None:
         self.tries: Counter[str] = Counter()

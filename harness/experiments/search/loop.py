@@ -1,7 +1,8 @@
 """The main loop of a search: chooses the next schedule, runs it, and adds the result to the corpus.
 
-Random faults mostly repeat known behaviour, so most schedules are composed or mutated from what led to new behaviour. Each run is a
-separate process, and each result is stored at once, so a search can be resumed after it is killed.
+Random faults mostly repeat known behaviour, so most schedules are composed (`composition.py`) or mutated (`mutation.py`) from what led to
+new behaviour. Each run is a separate process. Each result is stored at once in the corpus (`corpus.py`), so a search can be resumed after
+it is killed.
 """
 
 from __future__ import annotations
@@ -56,7 +57,12 @@ class NextSchedule(NamedTuple):
 
 
 class SearchLoop:
-    """Runs a search, resuming from its folder. `told` is called with each finished run and its new features, `say` with other messages."""
+    """Runs a search, resuming from its folder.
+
+    `on_run` is called with each finished run and its new features, and `say` with other messages. `lock` protects the corpus and the choice
+    of schedules from parallel jobs. `before_s` is the time spent in earlier invocations, and `failed` counts consecutive runs without a
+    verdict.
+    """
 
     def __init__(self, search: SearchSettings, told: Callable[[SearchRun, list[str]], None], say: Callable[[str], None] = print) -> None:
         self.search, self.on_run, self.say = search, told, say
@@ -87,6 +93,7 @@ class SearchLoop:
                 continue
             if not path.parent.is_symlink() and results.valid is not None and results.seed is not None and results.seed not in seeds:
                 seeds.add(results.seed)
+                # A run's seed is the plan's seed plus its number. Advance past it, so that no seed is used twice.
                 self.last_number = max(self.last_number + 1, results.seed - self.search.plan.seed)
                 ended = ChildResult(results.exit_code, {**msgspec.to_builtins(results), "path": str(path.parent)}, "")
                 self._record_run(
@@ -94,7 +101,7 @@ class SearchLoop:
                 )
 
     def run(self, until: float, enough: Callable[[], bool] = lambda: False) -> None:
-        """Search until time.monotonic() reaches `until`, or `enough()` is true.
+        """Search until time.monotonic() reaches the deadline, or the callback returns True.
 
         Raise SetupError if runs cannot start, and KeyboardInterrupt once interrupted runs have healed.
         """
@@ -123,9 +130,13 @@ class SearchLoop:
     def _choose_schedule(self, number: int) -> NextSchedule:
         """Choose the schedule for a run: first each move once, then mostly composed or mutated ones, by their recent yield."""
         plan, moves, rng = self.search.plan, self.moves, Random(f"{self.search.plan.seed} {number}")
+        # 1. A share of the schedules is purely random, but only once every move (kind of fault and selector) has been
+        # tried.
         untried = moves is not None and any(move.name not in self.tried for move in moves.moves)
         if self.search.random or (not untried and rng.random() < RANDOM_SHARE):
             return NextSchedule()
+        # 2. Compose if there is nothing to mutate. Otherwise choose between the two strategies in proportion to their
+        # recent yield, giving each a minimum share.
         parent = self.corpus.choose_parent(rng) if len(self.corpus.runs) >= RUNS_BEFORE_MUTATION and not untried else None
         if (
             moves is not None
@@ -139,6 +150,7 @@ class SearchLoop:
             return NextSchedule(made, steps=steps)
         if parent is None:
             return NextSchedule()
+        # 3. Mutate the parent. Faults may be copied from any run that showed something new.
         others = [run.lines for run in self.corpus.runs if run.new]
         return NextSchedule(mutate_schedule(parent.lines, others, parent.roles(plan.nodes), plan.time_limit, rng), parent.number)
 

@@ -1,7 +1,8 @@
 """Mutates schedules that led to new behaviour, since they are good starting points for finding more.
 
-The input is a recorded schedule, with absolute times and named nodes. The same random numbers give the same result. Each mutation operator
-changes the list of lines in place and returns a description, or "" if it does not apply.
+The input is a recorded schedule, with absolute times and named nodes. Each of its *lines* is one fault (`reductions.py` lists the keys).
+The same random numbers give the same result. Each mutation operator changes the list of lines in place and returns a description, or "" if
+it does not apply.
 """
 
 from __future__ import annotations
@@ -46,6 +47,7 @@ def mutate_schedule(
     ]
     for _ in range(rng.choice((1, 2, 2, 3, 4))):
         how.append(rng.choice(operators)(lines))
+    # Drop faults that were pushed past the time limit, and cap their number. If none is left, repeat the parent.
     kept = sorted((line for line in lines if parse_schedule_time(line["at"]) < limit_s), key=lambda line: parse_schedule_time(line["at"]))
     return GeneratedSchedule(kept[: max(MAX_FAULTS, len(parent))] or parent, ", ".join(word for word in how if word) or "the same again")
 
@@ -67,6 +69,7 @@ def _scale_duration(lines: list[dict[str, Any]], limit_s: float, rng: Random) ->
     if not candidates:
         return ""
     line = rng.choice(candidates)
+    # Scale by a factor between 1/4 and 4, uniformly on a log scale.
     line["for"] = _format_ms(min(limit_s, max(MIN_FAULT_S, parse_schedule_time(line["for"]) * 4 ** rng.uniform(-1, 1))))
     return f"{line['fault']} of another length"
 
@@ -107,6 +110,7 @@ def _change_node_count(lines: list[dict[str, Any]], nodes: Sequence[str], rng: R
     if not candidates:
         return ""
     line = rng.choice(candidates)
+    # A partition must leave a node on the other side.
     most = max(1, len(nodes) - 1) if line["fault"] == "partition" else len(nodes)
     line["target"] = sorted(rng.sample(list(nodes), rng.randint(1, most)))
     return f"{line['fault']} of {format_count(len(line['target']), 'node')}"

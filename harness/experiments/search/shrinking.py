@@ -52,8 +52,10 @@ def find_pending_shrinks(book: Corpus, folder: Path) -> dict[str, SearchRun]:
     for kind, runs in book.group_by_anomaly().items():
         row = known.get(kind)
         if row is None:
+            # No progress is recorded: start from the first run that showed it, unless a shrunk schedule already exists.
             if not get_case_paths(folder, kind)[1].exists():
                 found[kind] = runs[0]
+        # If it reproduced, resume when shrinking was cut short. If it did not, retry only when a newer run has shown it.
         elif (not row.finished) if row.shown else runs[-1].number != row.run:
             found[kind] = runs[-1]
     return found

@@ -14,7 +14,7 @@ from splitbrain.harness.check.intervals import FaultInterval, fault_intervals, f
 from splitbrain.harness.core.util.formatting import format_count
 from splitbrain.harness.history.history import History
 
-MAX_ROWS = 500  # rows
+MAX_ROWS = 500
 
 
 class FaultRow(NamedTuple):

@@ -48,6 +48,7 @@ def build_findings(history: History, results: Results) -> list[Finding]:
     """Return up to MAX_FINDINGS anomalies: the first of each kind, then the others."""
     faults = {fault.text(): fault for fault in fault_intervals(history)}
     kinds = [(anomaly.type, anomaly.kind) for anomaly in results.anomalies]
+    # False sorts first, so the first anomaly of each kind moves to the front.
     ranked = sorted(range(len(kinds)), key=lambda at: kinds.index(kinds[at]) != at)
     chosen = [results.anomalies[at] for at in ranked[:MAX_FINDINGS]]
     return [
@@ -142,6 +143,8 @@ def _lay_out_cycle(anomaly: Anomaly, drawing: Drawing) -> dict[str, Any]:
     for edge in drawing.edges:
         (ax, ay), (bx, by) = position[edge["from"]], position[edge["to"]]
         length = math.hypot(bx - ax, by - ay) or 1.0
+        # The arrow is a quadratic curve. (ux, uy) is its direction, and (mx, my) its control point, beside the midpoint.
+        # Its ends are pulled in, so that they stay outside the nodes.
         ux, uy = (bx - ax) / length, (by - ay) / length
         bend = 18  # to the left, so that edges back and forth do not cover each other
         mx, my = (ax + bx) / 2 - uy * bend, (ay + by) / 2 + ux * bend

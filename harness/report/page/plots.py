@@ -53,7 +53,11 @@ Event = Mapping[str, Any]
 
 
 class Calls:
-    """The clients' operations as arrays. An operation without a completion ends at `duration`, the end of the run."""
+    """The clients' operations as parallel arrays, with times in seconds.
+
+    An operation without a completion ends at `duration`, the end of the run. `node` holds node codes, and `nodes` maps each name to its
+    code. `row` numbers the processes without gaps, for drawing.
+    """
 
     def __init__(self, history: History) -> None:
         outline = history.outline
@@ -85,6 +89,7 @@ def build_plots(history: History, run: RunData, findings: Sequence[Finding], fai
             figures += list(make())
         if failures is not None:
             failures += failed
+    # Shade the faults behind all plots but the first two, which show faults and operations as bars.
     for plot in figures[2:]:
         for fault in faults[:MAX_FAULT_BANDS]:
             if fault.in_place:
@@ -191,6 +196,7 @@ def _plot_operations(calls: Calls, span: Range1d) -> Any:
     return plot
 
 
+# Swaps the merged bars for the individual ones when the visible span becomes shorter than `near`, and back.
 SWAP_DETAIL_JS = """
 const close = time.end - time.start < near;
 if (close !== now.tags.includes("close")) { now.tags = close ? ["close"] : []; [now.data, other.data] = [other.data, now.data]; }
@@ -213,6 +219,7 @@ class Bars(NamedTuple):
         """Merge the intervals in each row that are at most `gap` apart."""
         order = np.lexsort((self.begin, self.row))
         row, begin, end = self.row[order], self.begin[order], self.end[order]
+        # A merged bar starts wherever the row changes or the gap is too large, and ends at the latest end in its group.
         first = np.flatnonzero(np.r_[True, (row[1:] != row[:-1]) | (begin[1:] - end[:-1] > gap)])
         return Bars(row[first], begin[first], np.maximum.reduceat(end, first))
 
@@ -225,6 +232,7 @@ def _plot_latency(calls: Calls, span: Range1d) -> Iterator[Any]:
     plot = _make_plot("Latency of ok operations, ms", span, 220, y_axis_type="log")
     plot.yaxis.formatter = NumeralTickFormatter(format="0.[000]")
     begin, took = calls.begin[done], np.maximum((calls.end - calls.begin)[done] * 1000, 0.001)
+    # Put the operations into equal time slots by their start, and split the latencies into one array per slot.
     slot = np.minimum((begin / (calls.duration or 1) * LINE_POINTS).astype(int), LINE_POINTS - 1)
     middle = (np.arange(LINE_POINTS) + 0.5) * (calls.duration or 1) / LINE_POINTS
     parts = np.split(took[np.argsort(slot, kind="stable")], np.cumsum(np.bincount(slot, minlength=LINE_POINTS))[:-1])

@@ -52,6 +52,7 @@ def _format_largest_offset(samples: Sequence[Event], node: str) -> str:
         return "not read" if why else "-"
     # Choose the interval that is furthest from zero, and among equals the narrowest.
     low, high = max(read, key=lambda interval: (max(interval[0], -interval[1], 0.0), interval[0] - interval[1]))
+    # Adding 0.0 turns -0.0 into 0.0.
     return f"{round((low + high) / 2, 1) + 0.0:+.1f} ± {(high - low) / 2:.1f}"
 
 
