@@ -27,7 +27,7 @@ class ReadResult(NamedTuple):
 
 
 class Gap(NamedTuple):
-    """A lost item, as three positions: its acknowledgement, the last time that it was known to exist (`there`), and when it was `missing`."""
+    """A lost item, as three positions: its acknowledgement, when it was last known to exist (`there`), and when it was `missing`."""
 
     acknowledged: int
     there: int

@@ -76,7 +76,7 @@ class Replay:
                 yield f"execute {value} (-w {name})"
 
     def _is_foreign_program(self, name: str, value: str) -> bool:
-        """Return whether an option's value names a program or Python file that is not the user's own. `name` is "" for a workload option."""
+        """Return whether an option names a program or Python file that is not the user's own. `name` is "" for a workload option."""
         if self._run is None or not value:
             return False
         file = split_file(value)

@@ -174,7 +174,7 @@ def _exclude_harmful_faults(plan: Plan, found: SystemReport) -> bool:
 
     Harmful faults are only injected when requested by name.
     """
-    # faults that are always destructive are never part of a mix
+    # ALWAYS_DESTRUCTIVE_FAULTS are never part of a mix, so they need no replacement.
     is_harmful = bool(found.losing.keys() - ALWAYS_DESTRUCTIVE_FAULTS or found.avoided) and not MIXES.isdisjoint(plan.nemesis)
     if is_harmful:
         plan.nemesis = list(dict.fromkeys([*(kind for kind in plan.nemesis if kind not in MIXES), *found.faults]))

@@ -90,7 +90,7 @@ def compose_schedule(moves: Moves, prospects: TraitScores, tried: Collection[str
 
 
 def _place_step(move: Move, before: Sequence[_PlacedStep], moves: Moves, may_overlap: bool, rng: Random) -> _PlacedStep:
-    """Create a random step with this move, following the steps placed so far. If overlap is allowed, it may touch or overlap the last one."""
+    """Create a random step with this move after the steps so far. With `may_overlap`, it may touch or overlap the last one."""
     line = dict(rng.choice(move.drawn))
     fault, selector, length = line["fault"], line["target"], rng.choice(list(LENGTHS_T))
     at_s, for_s = 0.0, max(MIN_FAULT_S, rng.uniform(*LENGTHS_T[length]) * moves.failover_s)
