@@ -81,6 +81,7 @@ class Clock:
             return Outcome("failed", f"a machine's own clock can only be bumped, not {params['shape']}")
         evidence = await plane.skew(token, dict.fromkeys(targets, change))
         down = [node for node, report in evidence.get("nodes", {}).items() if not report["pids"] and not change.real]
+        # Nodes that are down cannot be verified. The fault counts as injected if it is verified on all others.
         if down and len(down) < len(targets) and all(report["in_place"] for node, report in evidence["nodes"].items() if node not in down):
             evidence = {**evidence, "in_place": True, "left_out": down}
         if down and len(down) == len(targets):

@@ -60,11 +60,13 @@ class Command:
         secrets = list_secrets(view.running.target) if view.running is not None else []
         beside = params["where"] == "beside"
         running = asyncio.gather(*(_run(view, node, params, beside) for node in targets))
+        # Register the cancellation as this fault's undo, so that the final heal kills a command that is still running.
         plane.owe(token, partial(_cancel, running), leaving=list(view.nodes) if beside else targets)
         start = time.monotonic()
         try:
             ended = await running
         except asyncio.CancelledError:
+            # Pass the cancellation on if it is meant for this task. Otherwise only the commands were cancelled, by that undo.
             if (task := asyncio.current_task()) is not None and task.cancelling():
                 raise
             return Outcome("unknown", f"it was ended with the run, after {time.monotonic() - start:.1f} s")

@@ -142,7 +142,7 @@ class MembershipChange:
             await asyncio.sleep(POLL_INTERVAL_S)
 
     async def leave(self, least: int) -> Outcome:
-        """Remove the node, wait until no view contains it, and kill its service. At least `least` members must remain."""
+        """Remove the node, wait until no view contains it, and kill its service. At least `min_members` members must remain."""
         name, before = self.node.name, await self.agreed_view()
         if before is None or name not in before:
             why = f"{name} is no member" if before is not None else "the members that answer do not agree on who is in, or are too few"
@@ -203,6 +203,7 @@ class MembershipChange:
         return {**evidence, "why": f"{name} did not join again: {problem}"} if problem else evidence
 
     async def _add_and_start(self, via: str) -> bool:
+        """Announce the node to the member `via`, wipe its data and start it. Return True if it started."""
         name, cluster = self.node.name, self.running.cluster
         await cluster.kill([name])
         target = await call_hook(self.members.join, self.running.access(via), self.node, cluster.runs(name))

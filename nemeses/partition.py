@@ -79,11 +79,14 @@ class Partition:
         return await proved(plane, token, await plane.cut(token, pairs))
 
     async def _pairs(self, targets: Sequence[str], params: Mapping[str, Any], view: View) -> list[partition_shapes.Pair]:
+        """Return the directed pairs to block for the shape. Raise NoNodesSelected if one side would be empty."""
         nodes, shape = list(view.nodes), params["shape"]
         if shape == "custom":
             known = {ALL_CLIENTS, *nodes, *map(clients_of, nodes)}
             return sorted({(source, destination) for source, destination in params["pairs"] if {source, destination} <= known})
         if shape in SHAPES_WITHOUT_SIDES:
+            # The first node has a special position, such as the bridge. A selected node takes it, and the others are
+            # shuffled.
             first = list(targets[:1])
             rest = view.rng.sample([node for node in nodes if node not in first], len(nodes) - len(first))
             return partition_shapes.majorities_ring(first + rest) if shape == "majorities-ring" else partition_shapes.bridge(first + rest)

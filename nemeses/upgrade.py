@@ -65,6 +65,7 @@ class Upgrade:
         for node in nodes:
             if node in outcome.evidence["nodes"]:
                 outcome.evidence["nodes"][node].update(before=old_versions[node], **await self._reported_version(running, node))
+        # Verify the versions. A node that reports none ("") is not counted as wrong.
         wrong = [
             n for n, each in outcome.evidence["nodes"].items() if each["in_place"] and each.get("says") not in ("", new_versions[n][0])
         ]

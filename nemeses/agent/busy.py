@@ -1,7 +1,8 @@
 """Scaling of the agent's timeouts and leases on a busy machine.
 
-A helper program that gets little CPU must not count as failed, nor a slow agent as hung. The harness measures the load and sends the
-slowdown factor with the `open` command. Timeouts and leases grow by the same factor, so timeouts stay shorter than a lease.
+A lease is the time for which faults stay in effect without a sign of life from the agent. A helper program that gets little CPU must not
+count as failed, nor a slow agent as hung. The harness measures the load and sends the slowdown factor with the `open` command. Timeouts and
+leases grow by the same factor, so timeouts stay shorter than a lease.
 """
 
 from __future__ import annotations

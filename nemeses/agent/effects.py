@@ -93,6 +93,7 @@ class Effects:
         self.disks = Disks(ledger, self.pauses)
         cpu = CpuLimit(ledger)
         self.limits = Limits(ledger, [cpu, MemoryHeadroom(ledger), DescriptorLimit(ledger), Scheduling(ledger)])
+        # A paused process must not be continued by the signals that throttle its CPU.
         self.pauses.exempt = cpu.throttle.exempt
         self._periodic_errors: dict[str, str] = {}  # fault id -> the first error in its periodic work
         self.managers: list[EffectManager] = [self.pauses, self.clocks, self.real_clock, self.limits, self.disks, self.dns]
@@ -121,7 +122,14 @@ class Effects:
         }
 
     def open(self, run: str, lease_s: float, ask: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        """Detect which effects work on this machine. Return effect -> {"name" of its mechanism, "works", "why", "mend"}."""
+        """Detect which effects work on this machine. Return effect -> {"name" of its mechanism, "works", "why", "mend"}.
+
+        Optional keys of the request:
+
+            links     false if links cannot be affected; "receiver" on an ssh host, where packets are dropped as they arrive
+            keep      the harness's own ssh connections, which no fault may affect
+            volumes   the result of creating the nodes' volumes
+        """
         found: dict[str, dict[str, Any]] = {"pause": pause_mechanism(), "process": {"name": "signals, by the cluster", "works": True}}
         found["command"] = {"name": "a shell, by the cluster", "works": True}
         if ask.get("links", True):

@@ -1,7 +1,7 @@
 """Describes the faults that other harnesses are currently injecting into this run's nodes.
 
 If a node is unavailable or slow because of another harness, that is not a finding. The information comes from the record that all harnesses
-share.
+share (`claims.py`). It lists their claims on processes and control groups, and the links that they block or degrade.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
     for node, place in places.items():
         processes = {f"{process.pid}:{process.started}": process.pid for process in node_processes(place["pids"], place["netns"])}
         for kind, where, runs in claims.foreign_claims():
+            # A key names a process or a control group. A limited group holds all of the node's processes, so checking one is
+            # enough.
             if where in processes or any(_is_in_group(pid, where) for pid in list(processes.values())[:1]):
                 sentences.update(
                     dict.fromkeys(f"another harness (run {run}) {VERB_BY_KIND.get(kind, DEFAULT_VERB)} {node}" for run in runs)
@@ -46,7 +48,8 @@ def describe_interference(claims: Claims, places: dict[str, dict[str, Any]]) -> 
 
 
 def _is_in_group(pid: int, where: str) -> bool:
-    """Return True if the claim key `where` names the control group of this process."""
+    """Return True if the claim key names the control group of this process."""
+    # A group's key is "CONTROLLER:PATH#INODE", and a process's is "PID:START".
     controller, colon, rest = where.partition(":")
     found = find_hierarchy(controller) if colon and not controller.isdigit() else None
     if found is None:

@@ -1,7 +1,7 @@
 """Removes what a dead run left behind after both its agent and its watchdog were killed.
 
-`splitbrain heal` or the next run calls this. Leftovers are found by the run id in the names of nft tables, through the record of claims
-and, for anything that is in no record, through the nodes' pids.
+`splitbrain heal` or the next run calls this. Leftovers are found in three ways: nft tables have the run id in their names; the shared
+record (`claims.py`) lists the values that the run changed; and the nodes' processes are inspected for anything that is in no record.
 """
 
 from __future__ import annotations
@@ -36,7 +36,10 @@ def heal(run: str, pids: list[int]) -> tuple[list[str], list[str]]:
 
 
 def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str], list[str]]:
-    """Like `heal`, but keep the nodes' volumes, for a run that is still alive. `place` locates the record ("" for the default)."""
+    """Like `heal`, but keep the nodes' volumes, for a run that is still alive.
+
+    `record_folder` is the folder of the shared record; "" selects the default ones.
+    """
     done: list[str] = []
     failures: list[str] = []
     for table in (BridgeTable(run, 0), InetTable(run, 0)):
@@ -50,6 +53,7 @@ def undo_effects(run: str, pids: list[int], place: str = "") -> tuple[list[str],
     removed, failed = heal_links(run, pids)
     done += removed
     failures += failed
+    # We do not know whether the run used the machine's record or that of an ssh host, so look in both.
     all_claims = [_open_claims(run, each) for each in ((place,) if place else ("", HOST))]
     removed, failed = _remove_routing_rules(run, pids, place)
     done += removed

@@ -93,10 +93,14 @@ class Agent:
 
 
 def serve(agent: Agent, life: int) -> str:
-    """Handle commands until stdin closes or goes silent, or the pipe `life` shows that the watchdog has died. Return the reason."""
+    """Handle commands until stdin closes or goes silent, or the watchdog dies. Return the reason.
+
+    `watchdog_pipe` becomes readable only when the watchdog's end closes, that is, when it has died.
+    """
     now = time.monotonic()
     last_input, next_tick, next_sweep, partial_line = now, now, now, b""
     while True:
+        # Sleep until there is input or the next periodic work is due: a tick, a sweep, or the toggle of a flapping link.
         wait = min(next_tick, next_sweep if agent.effects.needs_sweep else next_tick, agent.effects.next_due) - time.monotonic()
         ready = select.select([STDIN, life], [], [], max(0.0, wait))[0]
         if life in ready:
@@ -157,6 +161,7 @@ def main(arguments: list[str]) -> int:
         from .disks.mount_namespace import enter_mount_namespace
 
         enter_mount_namespace(int(arguments[1]))
+    # Both processes continue here. The original one becomes the watchdog, and its child the agent.
     is_agent, pipe, other = fork_agent()
     if not is_agent:
         os.close(STDIN)

@@ -30,7 +30,10 @@ def add_clients(side: Sequence[str], others: Sequence[str], clients_with: str) -
 
 
 def mirror_for_clients(cut: Iterable[Pair], without: Collection[str] = ()) -> list[Pair]:
-    """Return the pairs to block so that each node's clients reach only what that node reaches. Nodes in `without` have no clients."""
+    """Return the pairs to block so that each node's clients reach only what that node reaches.
+
+    `blocked` are the blocked pairs of nodes. The nodes in `without_clients` have no clients of their own.
+    """
     pairs = list(cut)
     sent = {(clients_of(a), b) for a, b in pairs if a not in without}
     return sorted(sent | {(a, clients_of(b)) for a, b in pairs if b not in without})

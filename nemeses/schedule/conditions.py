@@ -25,7 +25,7 @@ from splitbrain.harness.core.op import FAIL, INFO, OK, Op
 
 OUTCOMES = {"acknowledged": OK, "failed": FAIL, "unknown": INFO}
 ANY_OPERATION = "ops"
-FACTS = ("ready", "primary-changed")
+FACTS = ("ready", "primary-changed")  # the events that the run has to poll the cluster for
 _COUNT = re.compile(r"([\w-]+) (acknowledged|failed|unknown) (>=?) (\d{1,9})(?: since (.+))?")
 _LINE = re.compile(r"(?:line (\d{1,5})|([A-Za-z][\w-]*)) (begins|heals|ends)")
 _READY = re.compile(r"node ready (\S+)")
@@ -36,7 +36,11 @@ CONDITION_HINT = (
 
 
 class ScheduleEvent(NamedTuple):
-    """An event. `what` is "begins", "heals" or "ends" (`of` is the line's index), "ready" (`of` is a node), "primary-changed" or "heal"."""
+    """Something that a line of the schedule can wait for.
+
+    `what` is the type of event, and `of` its subject: a line's index for "begins", "heals" and "ends"; a node for "ready"; and "" for
+    "primary-changed" and "heal".
+    """
 
     what: str
     of: int | str = ""
@@ -68,17 +72,19 @@ class Condition(NamedTuple):
 def parse_condition(
     text: str, where: str, lines: Mapping[str, int], total: int, nodes: Sequence[str], known: Sequence[Aliases] = ()
 ) -> Condition:
-    """Parse a condition, or raise a UsageError that lists the valid forms.
+    """Parse a condition, or raise a UsageError that names `location` and lists the valid forms.
 
-    `lines` maps line names to indexes, and `total` is the number of lines. `nodes` is empty if they are not known yet, and `known` holds
-    the user's own names for them.
+    `line_indexes` maps line names to indexes. `nodes` is empty if they are not known yet, and `node_aliases` holds the user's own names for
+    them.
     """
     normalized = " ".join(text.split())
+    # Replace the user's name for a node by its canonical one (n1, n2, ...), also after "since".
     if (found := _READY.search(normalized)) and len(named := resolve_name(found[1], known)) == 1:
         normalized = f"{normalized[: found.start(1)]}{named[0].key}{normalized[found.end(1) :]}"
     if found := _COUNT.fullmatch(normalized):
         f, outcome, relation, number, since = found.groups()
         base = _parse_event(since, where, lines, total, nodes) if since else None
+        # "> n" means at least n + 1.
         return Condition(normalized, CountCondition(f, OUTCOMES[outcome], int(number) + (relation == ">"), base))
     return Condition(normalized, _parse_event(normalized, where, lines, total, nodes))
 

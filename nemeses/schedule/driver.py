@@ -1,7 +1,8 @@
 """The interface between a run and its schedule: it builds the lines, their generator and workers, and reports what happened.
 
-The harness may not import this package, so it finds ScheduleDriver through an entry point. If both --schedule and --nemesis are given, the
-schedule wins, because a replay must not have additional faults.
+A line is one entry of the schedule (`line.py`), and a mix generates lines at random (`mix.py`). The harness may not import this package, so
+it finds ScheduleDriver through an entry point. If both --schedule and --nemesis are given, the schedule wins, because a replay must not
+have additional faults.
 """
 
 from __future__ import annotations
@@ -37,6 +38,10 @@ DEFAULT_MIX_NAMES = ("default", "all")  # values of --nemesis that mean the defa
 class ScheduleDriver:
     """The schedule of one run. The constructor raises UsageError for an invalid fault, selector, time or condition.
 
+    Its less obvious arguments:
+
+        nemesis      the fault names from --nemesis; "default" or "all" means the default mix
+        schedule     the file or name from --schedule, or ""
         lines        the schedule as data instead of a file (`splitbrain fault`)
         mechanisms   the effects that the cluster supports, if already known; a mix leaves out the others
         own          files with user-defined faults that the schedule may name
@@ -44,7 +49,8 @@ class ScheduleDriver:
         members      how many of the nodes belong to the target; 0 means all
         elections    whether the system elects a primary; if so, random schedules begin with a failover
 
-    The attribute `asked` lists all faults of the schedule, and `loose` those that only a random mix or a search chose.
+    The attribute `asked` lists all faults of the schedule, and `loose` those that only a random mix or a search chose. `failover_hint` is
+    advice for the user if the time limit is too short for a random schedule to provoke a failover.
     """
 
     def __init__(
@@ -75,6 +81,7 @@ class ScheduleDriver:
         availability = {name: _availability((mechanisms or {}).get(fault.effect)) for name, fault in self.faults.items()}
         impossible = frozenset(name for name, found in availability.items() if mechanisms is not None and not found["possible"])
         frame = ScheduleContext(self.faults, failover_s, time_limit_s, nodes, seed, impossible, known, elections)
+        # Start from a schedule file, lines given as data, or the default mix.
         self.lines: list[Line] = []
         if schedule:
             self.lines = read_schedule(schedule_path(schedule), frame)
@@ -82,6 +89,7 @@ class ScheduleDriver:
             self.lines = read_lines(lines, "", frame)
         if mixed and not schedule:
             self.lines = read_schedule(SHIPPED_FOLDER / "default.toml", frame)
+        # Add random lines for the faults named by --nemesis. They open with a failover only if there are no other lines.
         if kinds and not schedule:
             opens_with = [kind for kind in kinds if kind not in impossible] if elections and not self.lines else []
             generated = generate_schedule(kinds, self.faults, interval_s, seed, failover_s, time_limit_s, nodes, opens_with)

@@ -42,6 +42,7 @@ def generate_schedule(
     opens_with: Sequence[str] = (),
 ) -> list[Line]:
     """Return the generated lines in order of time. The result is deterministic. `opens_with` lists faults that may open the schedule."""
+    # With an opening fault, generate the rest for the time that remains, and shift it to begin when the opening ends.
     opening = choose_opening(faults[kind] for kind in opens_with)
     if opening is not None and time_limit_s >= min_time_limit(failover_s):
         duration = opening_length(failover_s)
@@ -49,6 +50,7 @@ def generate_schedule(
         end = OPENING_AT_S + duration
         rest = generate_schedule(kinds, faults, interval_s, seed, failover_s, time_limit_s - end, nodes)
         return [first, *(msgspec.structs.replace(line, at=(round(end + line.at[0], 3),)) for line in rest)]
+    # Stagger the faults: of n faults, in random order, the k-th is shifted by k/n of its spacing.
     wanted = list(dict.fromkeys(kinds))
     order = Random(seed).sample(range(len(wanted)), len(wanted))
     lines = []
@@ -71,6 +73,7 @@ def serialize_faults(lines: Sequence[Line], faults: Mapping[str, Fault], time_li
     for number, line in enumerate(others):  # in rounds; within each, the faults that end the process come last
         occurrences[line.fault] += 1
         order.append((occurrences[line.fault], faults[line.fault].effect in PROCESS_ENDING_EFFECTS, number))
+    # Divide the remaining time into equal slots, one for each line, and shorten each fault to fit its slot.
     first = others[0].at[0]
     turn_s = (time_limit_s - first) / len(others)
     moved = []
@@ -87,6 +90,7 @@ def _lines_for_fault(
     """Return the lines of one fault. They are shifted by `offset` times their spacing, to stagger different faults."""
     rng = Random(f"{seed} {fault.name}")
     first_s = min(FIRST_START_S, limit_s / 4)
+    # Shorten the interval if the fault would otherwise not occur MIN_OCCURRENCES times.
     spacing = min(interval_s, (limit_s - first_s) / (MIN_OCCURRENCES + offset))
     at = rng.uniform(0.1, 1.0) * first_s + offset * spacing
     lines = []

@@ -1,13 +1,18 @@
-"""Runs a schedule as an operation generator. Each line has its own nemesis thread, so that faults can overlap.
+"""Runs a schedule as an operation generator. Each line (one entry of the schedule) has its own nemesis thread, so that faults can overlap.
 
 As a generator, the schedule sees faults, client operations and conditions as one sequence, in simulated as well as real time
 (docs/design.md). Each line is a state machine:
 
     WAITING -(due)-> INJECTING -(completed)-> HOLDING -(due)-> HEALING -(completed)-> WAITING for the next repetition, or done
 
-A failed or instant injection skips HOLDING and HEALING. `update` must receive the schedule's own invocations (a heal refers to its
-injection by index), the clients' completions (which conditions count), and the facts that the run polls. A line has one fault at a time, so
-its `when` events are ignored while that fault lasts.
+A failed or instant injection skips HOLDING and HEALING. A condition (`conditions.py`) never emits an operation itself; it only changes when
+a line is due. `op` then emits the operation of the line that is due first. For example, take a line with when = "primary-changed", after =
+"1s" and for = "3s". It waits with the due time NEVER. The primary changes at 10 s, so the injection is due at 11 s. Once that has been
+invoked, the heal is due at 14 s.
+
+`update` must receive the schedule's own invocations (a heal refers to its injection by index), the clients' completions (which conditions
+count), and the facts that the run polls, such as a change of primary. A line has one fault at a time, so its `when` events are ignored
+while that fault lasts.
 """
 
 from __future__ import annotations
@@ -49,7 +54,11 @@ class _LineState(NamedTuple):
 
 
 class ScheduleGenerator(Generator):
-    """An immutable generator for all lines of a schedule. A finished line's state is None."""
+    """An immutable generator for all lines of a schedule.
+
+    `states` has the state of each line, or None for a finished one. `start` and `end` bound the fault phase, in nanoseconds. `instant`
+    names the faults that need no heal.
+    """
 
     __slots__ = ("answer", "changing", "counting", "end", "head", "instant", "lines", "start", "states")
 
@@ -57,11 +66,14 @@ class ScheduleGenerator(Generator):
         self.lines, self.instant, self.start, self.end, self.states = lines, instant, start, end, states
         due_times = [(state.due, number) for number, state in enumerate(states) if state is not None and state.mode in (WAITING, HOLDING)]
         self.head = min(due_times, default=None)  # (due time, line index) of the next operation
+        # the lines that are counting client completions
         self.counting = [number for number, state in enumerate(states) if state is not None and state.seen >= 0]
         self.changing: bool | None = None  # cached result of `_may_change`, which is needed for every client operation
         self.answer: Answer | None = None  # cached until it is due, because `op` is called for every client operation
 
     def op(self, ctx: Context) -> Answer:
+        """Return the operation of the line that is due first, PENDING if none can be given yet, or None when the schedule is over."""
+        # Without a due time, each line is either finished or has an operation in flight.
         if self.head is None:
             return (PENDING, self) if any(state is not None for state in self.states) else (None, None)
         due, number = self.head
@@ -84,6 +96,7 @@ class ScheduleGenerator(Generator):
         return self.changing
 
     def _next_op(self, number: int, time: int) -> Answer:
+        """Return a line's next invocation (its heal if it is holding, otherwise its injection) and the generator that follows it."""
         state, line = self.states[number], self.lines[number]
         assert state is not None
         if state.mode == HOLDING:
@@ -96,6 +109,7 @@ class ScheduleGenerator(Generator):
         )
 
     def update(self, ctx: Context, event: Op) -> Generator:
+        """Return the generator after an event: a client's operation, a polled fact, or one of the schedule's own operations."""
         if isinstance(event.process, int):
             return self._on_client_completion(event) if self.counting and event.type != INVOKE else self
         if event.process == FACT:
@@ -107,24 +121,30 @@ class ScheduleGenerator(Generator):
             return self
         if event.type == INVOKE:
             return self._on_invoke(number, state, event)
+        # Advance this line first, and then tell all lines that its fault has begun or ended.
         moved = self._on_completion(number, state, event)
         return moved._on_events(self._events_of(number, state, event), event.time)
 
     def _on_invoke(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
+        """Handle the invocation of a line's operation. A heal triggers events, and an injection fixes when its heal is due."""
         if state.mode == HEALING:
             return self._on_events([ScheduleEvent("heals", number), ScheduleEvent("heal")], event.time)
         if state.mode != INJECTING:
             return self
         line = self.lines[number]
         lasts = line.injection(state.turn).lasts
+        # The duration counts from the invocation. A fault without one is due at the end, and so is left to the final heal.
         due = self.end if lasts is None else event.time + round(lasts * 1e9)
         return self._with_state(number, state._replace(of=event.index, due=due, seen=_initial_count(line.until)))
 
     def _on_completion(self, number: int, state: _LineState, event: Op) -> ScheduleGenerator:
         """Return the generator after a line's injection or heal has completed: the line is holding, waiting again, or done."""
         line = self.lines[number]
+        # The fault is in effect, or may be (info), so it needs a heal. That is due at once if `until` has already come
+        # true.
         if state.mode == INJECTING and event.type != FAIL and line.fault not in self.instant:
             return self._with_state(number, state._replace(mode=HOLDING, due=event.time if state.ended else state.due, ended=False))
+        # This repetition is over. Wait for the condition again or for the next start time, if any repetition is left.
         turn = state.turn + 1
         if line.when:
             return self._with_state(number, _LineState(NEVER, turn=turn) if not line.times or turn < line.times else None)
@@ -147,11 +167,14 @@ class ScheduleGenerator(Generator):
                 continue
             line = self.lines[number]
             waits = state.mode == WAITING
+            # A waiting line listens to `when`, unless its start is already scheduled. A line with a fault listens to `until`,
+            # unless it is already healing.
             ignores_events = state.due != NEVER if waits else state.mode == HEALING
             asked = () if ignores_events else line.when if waits else line.until
             if any(each.means in events for each in asked):
                 generator = generator._start_line(number, state, time) if waits else generator._end_line(number, state, time)
             elif any(isinstance(each.means, CountCondition) and each.means.since in events for each in asked):
+                # This event is the "since" of a count, so count from zero.
                 generator = generator._with_state(number, state._replace(seen=0))
         return generator
 
@@ -167,6 +190,7 @@ class ScheduleGenerator(Generator):
             counts = [count for count in counts if count.matches(event) and not (is_repeat and count.since is None)]
             if not counts:
                 continue
+            # A line has a single counter, which all its count conditions share.
             seen = state.seen + 1
             if all(seen < count.least for count in counts):
                 generator = generator._with_count(number, state._replace(seen=seen))
@@ -180,11 +204,12 @@ class ScheduleGenerator(Generator):
         """Schedule a line whose `when` came true. It begins after its `after` delay, if that is within its window."""
         line = self.lines[number]
         due = time + round(line.injection(state.turn).after * 1e9)
+        # The window may be infinite, so cap it before converting to nanoseconds.
         first, last = (self.start + round(min(limit, 1e6) * 1e9) for limit in line.window)
         if state.seen >= 0:  # a count that was reached before the window still holds
             due = max(due, first)
         elif time < first:
-            due = NEVER
+            due = NEVER  # an event before the window is ignored
         return self._with_state(number, state._replace(due=due if due <= last else NEVER, seen=-1))
 
     def _end_line(self, number: int, state: _LineState, time: int) -> ScheduleGenerator:

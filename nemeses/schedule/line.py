@@ -94,15 +94,16 @@ class ScheduleContext(NamedTuple):
 
 
 def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[str, int], total: int, frame: ScheduleContext) -> Line:
-    """Parse the line with index `number` out of `total`. It may refer to the lines in `names`.
+    """Parse one line from its TOML table `raw`. Raise a UsageError that names `location` and the key if the line is invalid.
 
-    Raise a UsageError that names `where` and the key if the line is invalid.
+    `line_index` is its position among `line_count` lines. It may refer to other lines by the names in `line_indexes` (name -> index).
     """
     requested = str(raw.get("fault", ""))
     name = requested if requested in frame.faults else requested.replace("-", "_")
     if name not in frame.faults:
         raise UsageError(f"{where}: no fault is called {requested!r}", way_out=f"there are: {', '.join(sorted(frame.faults))}")
     fault = frame.faults[name]
+    # Every key that is not common to all lines is a parameter of the fault.
     given = {key: canonicalize_parameter(key, value, frame.known) for key, value in raw.items() if key not in COMMON_KEYS}
     if "every" in raw and "every" in fault.params and {"at", "when"} & set(raw):  # here `every` is the fault's parameter, not timing
         given["every"], raw = raw["every"], {key: value for key, value in raw.items() if key != "every"}
@@ -114,6 +115,7 @@ def read_line(raw: Mapping[str, Any], where: str, number: int, names: Mapping[st
     def canonical(spec: Any) -> Any:
         return node_selectors.canonicalize_selector(spec, frame.known, names)
 
+    # The selector defaults to "one", unless the pairs or the shape already say which nodes are affected.
     selected_by_shape = "pairs" in given or ("shape" in given and "pairs" in fault.params)
     target = parse_alternatives(raw.get("target", "" if selected_by_shape else "one"))
     target = OneOf(tuple(canonical(each) for each in target.of)) if isinstance(target, OneOf) else canonical(target)
@@ -190,6 +192,10 @@ def _parse_until(raw: Mapping[str, Any], where: str, frame: ScheduleContext) -> 
 def _start_times(
     raw: Mapping[str, Any], where: str, start: float, until: float, times: int, frame: ScheduleContext, rng: Random
 ) -> tuple[float, ...]:
+    """Return the start times of a line with `at` or `every`.
+
+    A repeating line starts from `start` on and before `until`, at most `times` times (0 means no limit).
+    """
     if "at" in raw:
         return (float(sample_value(parse_time_or_range(raw["at"], frame.failover_s, f"{where}: at"), rng)),)
     every = parse_time_or_range(raw["every"], frame.failover_s, f"{where}: every")
@@ -200,6 +206,7 @@ def _start_times(
     at = start
     while at < until - 1e-9 and (not times or len(found) < times):
         found.append(at)
+        # Multiply a fixed interval instead of adding it up, so that rounding errors do not accumulate.
         at = start + every * len(found) if isinstance(every, float) else at + sample_value(every, rng)
     return tuple(found)
 

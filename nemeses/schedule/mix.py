@@ -40,13 +40,18 @@ REQUIRED_KEYS = ("quiet", "lasts", "gap", "overlap")
 
 
 class _MixEntry(NamedTuple):
+    """One `[[kind]]` of a mix: its weight, its class (two faults of one class are never paired), and its other keys (`raw`)."""
+
     weight: float
     of_class: str
     raw: Mapping[str, Any]
 
 
 def generate_mix(data: Mapping[str, Any], where: str, frame: ScheduleContext, first: int) -> list[Line]:
-    """Return the mix's lines in order of time, numbered from `first`. The result is deterministic. Raise UsageError if it is invalid."""
+    """Return the mix's lines in order of time. The result is deterministic. Raise UsageError if the mix is invalid.
+
+    `data` is the whole schedule file, and `first_index` is the index of the first generated line.
+    """
     mix = data["mix"]
     if not isinstance(mix, dict) or set(mix) - {"failover"} != set(REQUIRED_KEYS):
         raise UsageError(f"{where}: [mix] must have {', '.join(REQUIRED_KEYS)}", way_out="see docs/schedules.md")
@@ -67,6 +72,8 @@ def generate_mix(data: Mapping[str, Any], where: str, frame: ScheduleContext, fi
             _make_line({"fault": opening.name, "target": OPENING_SELECTOR, "at": round(at, 3), "for": length}, where, first, frame)
         )
         at += length + gap.low
+    # Lay out one fault after another, with a gap between them. From `pairs_from` on, some get a second fault that
+    # overlaps them.
     while kinds and at + MIN_DURATION_S <= frame.time_limit_s:
         kind = _choose_entry(kinds, rng)
         length = min(_sample_duration(lasts, rng), frame.time_limit_s - at)
@@ -109,7 +116,10 @@ def _for_one_node(kinds: Sequence[_MixEntry], frame: ScheduleContext) -> list[_M
 
 
 def _overlap_timing(rng: Random, at: float, length: float, number: int) -> dict[str, Any]:
-    """Return the timing keys of a second fault: a random time during the first, or an event, which may never happen."""
+    """Return the timing keys of a second fault: a random time during the first, or an event, which may never happen.
+
+    The first fault begins at `start_s`, lasts for `length` seconds, and is the line with the index `line_index`.
+    """
     moment = rng.choice(OVERLAP_TRIGGERS)
     if moment == "heals":
         return {"when": f"line {number + 1} heals", "times": 1}

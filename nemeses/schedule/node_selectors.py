@@ -82,9 +82,9 @@ def format_nodes(nodes: Sequence[str], known: Sequence[Aliases] = ()) -> str:
 
 
 def check_selector(spec: Any, nodes: Sequence[str], where: str, lines: Collection[str] = (), known: Sequence[Aliases] = ()) -> None:
-    """Raise UsageError if a selector can never match one of these nodes.
+    """Raise a UsageError that names `location` if a selector can never match one of these nodes.
 
-    If `nodes` is empty, they are not known yet and any name is accepted. `lines` are the names of the schedule's lines.
+    If `nodes` is empty, they are not known yet and any name is accepted. `line_names` are the names of the schedule's lines.
     """
     if isinstance(spec, str):
         if spec == "":
@@ -132,7 +132,7 @@ def _split_selector(spec: str) -> list[list[str]]:
 
 
 async def resolve_selector(spec: Any, view: View) -> list[str]:
-    """Return the nodes that a selector currently matches. Raise NoTarget if there are none."""
+    """Return the nodes that a selector currently matches. Raise NoNodesSelected if there are none."""
     if not isinstance(spec, str):
         return [node for node in view.nodes if node in spec] or _raise_no_nodes(f"none of {spec} is a node")
     *prefixes, names = _split_selector(spec)
@@ -140,6 +140,7 @@ async def resolve_selector(spec: Any, view: View) -> list[str]:
     for name in sorted(names, key=_is_random):  # sizes last, so that "primary and one" gives two nodes
         chosen |= set(await _resolve_name(name, view, chosen))
     selected = [node for node in view.nodes if node in chosen]
+    # Apply the prefixes from the inside out: in "one of others of A", first "others" and then "one".
     for (prefix,) in reversed(prefixes):
         if prefix == "others":
             selected = [node for node in view.nodes if node not in selected] or _raise_no_nodes(f"{spec}: there are no others")
@@ -153,6 +154,7 @@ def _is_random(name: str) -> bool:
 
 
 async def _resolve_name(name: str, view: View, taken: Collection[str]) -> list[str]:
+    """Return the nodes for one part of a union. A random sample avoids the nodes that other parts have already chosen, if it can."""
     nodes = list(view.nodes)
     if name == "all":  # spared nodes (those without clients) are affected only when named
         return [node for node in nodes if node not in view.spared] or nodes
@@ -183,6 +185,7 @@ def _sample_nodes(view: View, size: str, nodes: list[str]) -> list[str]:
     """Sample that many of the nodes. Co-located nodes count as one, and are chosen together."""
     if size == "all":
         return nodes
+    # Avoid spared nodes and those without links of their own, unless that would leave nothing to choose.
     candidates = [node for node in nodes if node not in view.spared] or nodes
     groups = _groups([node for node in candidates if node not in view.linkless], view)
     groups = groups if SIZES.get(size, SIZES["one"])(len(groups)) else _groups(candidates, view)

@@ -28,7 +28,10 @@ def min_time_limit(failover_s: float) -> float:
 
 
 def choose_opening(faults: Iterable[Fault]) -> Fault | None:
-    """Return the first non-instant fault that needs a failover of its own, else the first that provokes one, else None."""
+    """Return the fault to open the schedule with, or None if none provokes a failover. Instant faults are not considered.
+
+    Prefer the first fault during which a failover is required to happen (`Failover.own`). Otherwise take the first that provokes one.
+    """
     goals = [(goal.own, fault) for fault in faults for goal in getattr(fault, "provokes", ()) if isinstance(goal, Failover)]
     lasting = [(own, fault) for own, fault in goals if not getattr(fault, "instant", False)]
     return max(lasting, key=lambda each: each[0])[1] if lasting else None

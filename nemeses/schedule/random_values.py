@@ -40,7 +40,7 @@ def sample_value(value: Any, rng: Random) -> Any:
 
 
 def parse_time_or_range(value: Any, failover_s: float, what: str, signed: bool = False) -> float | ValueRange:
-    """Parse a time or a range of times into seconds. Raise a UsageError that names `what` if it is invalid."""
+    """Parse a time or a range of times into seconds. Raise a UsageError that names `location` if it is invalid."""
     if isinstance(value, ValueRange):
         return value
     if not (isinstance(value, str) and RANGE_SEPARATOR in value):

@@ -18,8 +18,8 @@ def record_schedule(ops: Iterable[Op], start_ns: int, faults: Mapping[str, Fault
     """Return the text of a schedule.toml with the injections that took effect or may have. Times count from `start_ns`."""
     import tomli_w
 
-    lines: dict[int, dict[str, Any]] = {}
-    pending: dict[int | str, Op] = {}
+    lines: dict[int, dict[str, Any]] = {}  # history index of an injection -> its line
+    pending: dict[int | str, Op] = {}  # nemesis process -> its open invocation
     for op in ops:
         if op.is_client:
             continue
@@ -45,6 +45,10 @@ def _has_run(failed: Op) -> bool:
 
 
 def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dict[str, Any]:
+    """Return the schedule line that repeats an injection, with only the parameters that differ from the defaults.
+
+    The extra key "began_ns" is for sorting and for computing the duration; the caller removes it.
+    """
     times = {
         key: parse_seconds(fault.params[key], 1.0, key, signed=True) for key in getattr(fault, "times", ())
     }  # no default is given in T
@@ -62,6 +66,7 @@ def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dic
         "fault": invoke.f,
         "target": done.value.get("nodes") or done.value.get("target") or "",
     }
+    # Replace a shape by the exact pairs that it blocked.
     if pairs := done.value.get("pairs"):
         exact = {"pairs": [list(pair) for pair in pairs]}
         params = {"shape": "custom", **exact} if "shape" in fault.params else {**params, **exact}
@@ -69,6 +74,7 @@ def _injection_to_line(invoke: Op, done: Op, start_ns: int, fault: Fault) -> dic
 
 
 def _set_duration(lines: dict[int, dict[str, Any]], value: Any, time: int) -> None:
+    """Set the duration of the lines that a heal ends. `heal_value["of"]` is the history index of one injection, or "all"."""
     of = value.get("of") if isinstance(value, dict) else None
     for index, line in lines.items():
         if of in (index, "all") and "for" not in line:

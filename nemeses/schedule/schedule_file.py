@@ -62,9 +62,13 @@ def read_schedule(path: Path, frame: ScheduleContext) -> list[Line]:
 
 
 def read_lines(lines: Sequence[Mapping[str, Any]], where: str, frame: ScheduleContext) -> list[Line]:
-    """Parse and check lines given as data. A UsageError names `where`, the line and the key, or only the fault if `where` is ""."""
+    """Parse and check lines given as data.
+
+    A UsageError names `source` (the file), the line and the key. If `source` is "", it names the fault instead of the file and line.
+    """
     names: dict[str, int] = {}
     locations = [f"{where}, line {number + 1}" if where else str(raw.get("fault")) for number, raw in enumerate(lines)]
+    # Collect all names first, because a line may refer to a later one.
     for number, raw in enumerate(lines):
         if (name := raw.get("name")) is None:
             continue

@@ -17,7 +17,7 @@ _UNITS = {"ms": 0.001, "s": 1.0, "m": 60.0, None: 1.0}
 
 
 def parse_seconds(value: Any, failover_s: float, what: str, signed: bool = False) -> float:
-    """Parse a time into seconds. Raise a UsageError that names `what` if it is invalid, or negative without `signed`."""
+    """Parse a time into seconds. Raise a UsageError that names `location` if it is invalid, or negative without `signed`."""
     found = None
     if isinstance(value, int | float) and not isinstance(value, bool):
         found = float(value)

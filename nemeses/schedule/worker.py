@@ -23,7 +23,11 @@ from splitbrain.nemeses.schedule.parameters import combination_error, works_with
 
 
 class NemesisWorker:
-    """The worker of one nemesis thread. All workers of a run share `held`: fault id -> the active fault."""
+    """The worker of one nemesis thread.
+
+    All workers of a run share two dicts. `active_faults` maps the history index of each injection that is not yet healed to its fault, and
+    `nodes_by_line` maps each named line to the nodes that it affected last.
+    """
 
     blocking = False
     read_only: frozenset[str] = frozenset()

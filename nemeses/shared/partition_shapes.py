@@ -50,11 +50,13 @@ def majorities_ring(nodes: Sequence[str]) -> list[Pair]:
     if n > 5:
         return _greedy_majorities(nodes)
     size = majority(n)
+    # Node i hears from `size` consecutive nodes of the ring, itself in the middle. All other sources are blocked.
     reachable = {node: {nodes[(i + k - (size - 1) // 2) % n] for k in range(size)} for i, node in enumerate(nodes)}
     return sorted((source, node) for node in nodes for source in nodes if source not in reachable[node])
 
 
 def _greedy_majorities(nodes: Sequence[str]) -> list[Pair]:
+    """Link the least connected nodes until each reaches a majority, itself included. Return the pairs that stay unlinked."""
     links = {node: {node} for node in nodes}
     while underconnected := [node for node in nodes if len(links[node]) < majority(len(nodes))]:
         node = min(underconnected, key=lambda each: len(links[each]))

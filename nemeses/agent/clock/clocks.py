@@ -1,11 +1,14 @@
 """Tracks clock faults, and keeps every process of a selected node patched with the sum of them.
 
-Faults overlap, and processes fork and restart. All processes of a node must see the same skewed time while a fault lasts, and the true time
-right after it. So each fault is stored as a Change, and the patch is always computed from the full list of changes, including those that
-other harnesses claim on the same process (`claims.py`). For example, a bump of +5 s and a drift at rate 1.1 that began 10 s ago combine to
-an offset of 6 s and the rate 1.1. When the drift ends, only the 5 s remain.
+A fault is a bump (the clock jumps by a fixed offset), a drift (it runs too fast or too slowly) or a strobe (it keeps jumping back and
+forth). It is applied as a patch to the code through which a process reads the time (`vdso.py`), and verified by `observe.py`.
 
-`vdso.py` applies the patch and `observe.py` verifies it. A sweep every 50 ms patches new processes.
+Faults overlap, and processes fork and restart. All processes of a node must see the same skewed time while a fault lasts, and the true time
+right after it. So each fault is stored as a Change, and the patch is always computed from the full list of changes. That list includes the
+changes that other harnesses have requested for the same process; such a request is called a claim (`claims.py`). For example, a bump of +5
+s and a drift at rate 1.1 that began 10 s ago combine to an offset of 6 s and the rate 1.1. When the drift ends, only the 5 s remain.
+
+A sweep every 50 ms patches new processes.
 """
 
 from __future__ import annotations
@@ -62,7 +65,7 @@ class ProcessClock(ProcessValue):
     """The clock parameters of a process as a claimable value; [] means the true time. Each claim requests a list of changes."""
 
     name = "clock"
-    watched = False
+    watched = False  # only harnesses patch clocks, so an unexpected value must not become the original
 
     def read(self, where: str) -> Any:
         """Return the parameters of the process's patch, or [] if it is not patched."""
@@ -79,6 +82,7 @@ class ProcessClock(ProcessValue):
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
         """Return the parameters for the sum of all claimants' changes."""
+        # Sorting orders the changes by start time, so every harness picks the same strobe: the newest.
         return list(combine(sorted(Change(*each) for want in wants for each in want), time.time_ns()))
 
     def original(self, where: str, now: Any, entries: Any) -> Any:
@@ -98,14 +102,17 @@ class Clocks:
 
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
-        self._faults: dict[str, dict[str, Change]] = {}
-        self._places: dict[str, dict[str, Any]] = {}
-        self._start_times: dict[str, float] = {}
+        self._faults: dict[str, dict[str, Change]] = {}  # fault id -> node -> its change
+        self._places: dict[str, dict[str, Any]] = {}  # node -> where it runs, for the nodes that have an active fault
+        self._start_times: dict[str, float] = {}  # fault id -> time.monotonic at injection
         self._patched: dict[str, set[Process]] = {}  # node -> every process that was patched since the fault began
-        self._refused: dict[str, str] = {}
+        self._refused: dict[str, str] = {}  # node -> why one of its processes could not be patched
 
     def skew(self, token: str, clocks: dict[str, dict[str, Any]], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Skew the clocks of these nodes, in addition to other active faults, and return the evidence."""
+        """Skew the clocks of these nodes, in addition to other active faults, and return the evidence.
+
+        `clocks` maps each node to the requested change (see `_parse_change`), and `places` to its processes and network namespace.
+        """
         start, now = time.monotonic(), time.time_ns()
         self._faults[token] = {node: _parse_change(request, now) for node, request in clocks.items()}
         self._start_times[token] = start
@@ -127,6 +134,7 @@ class Clocks:
         report: dict[str, Any] = {}
         failures: list[str] = []
         for node in changes:
+            # Look before releasing the claims, while the patches are still there.
             before = self._patched.get(node, set())
             skewed = [process.pid for process in before if process.is_alive() and _is_skewed(process.pid)]
             report[node] = {"patched": len(before), "skewed_at_end": sorted(skewed)}
@@ -182,6 +190,7 @@ class Clocks:
         return [list(changes[node]) for changes in self._faults.values() if node in changes]
 
     def _patch_node(self, node: str) -> None:
+        """Claim the node's requested changes for each of its current processes, and record which were patched and which refused."""
         place, wants = self._places[node], self._requested_changes(node)
         if not wants:
             return
@@ -228,6 +237,10 @@ class Clocks:
 
 
 def _parse_change(request: dict[str, Any], now: int) -> Change:
+    """Convert a request to a Change that begins at `now`.
+
+    All keys are optional: "offset_ns", "rate" (1.0 is the normal speed), "strobe_ns" (the amplitude) and "strobe_period_ns".
+    """
     period = int(request.get("strobe_period_ns") or 0)
     return Change(
         now,
@@ -269,4 +282,5 @@ def _compare_clocks(wanted: dict[int, Params], pids: list[int]) -> tuple[str, di
 
 
 def _measured_offset(readings: dict[int, ClockReading]) -> int:
+    """Return how far the first process's clock is ahead of the true time, in nanoseconds, or 0 without a reading."""
     return next((each.shown - (each.before + each.after) // 2 for each in readings.values()), 0)

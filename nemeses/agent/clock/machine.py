@@ -1,11 +1,13 @@
 """Sets the machine's real clock. This is done only on request, and only on a host that shares its clock with no other system.
 
-A vDSO patch does not reach raw system calls, file timestamps or programs that we did not start. Setting the real clock affects everything
-on the host, including Linux timers. It needs clock_settime (CAP_SYS_TIME), and is refused in containers, which share their host's clock.
+A vDSO patch (`vdso.py`) does not reach raw system calls, file timestamps or programs that we did not start. Setting the real clock affects
+everything on the host, including Linux timers. It needs clock_settime (CAP_SYS_TIME), and is refused in containers, which share their
+host's clock.
 
-The value that is claimed and restored is the wall clock minus the monotonic clock. The monotonic clock cannot be set, so restoring the
-difference from before the first change of any harness restores the true time. If NTP sets the clock during a fault, the clock reads back
-wrong and the evidence says so.
+Several harnesses may set the clock, so each adds a claim (`claims.py`) with the offset that it wants. The value that is claimed is the wall
+clock minus the monotonic clock. The monotonic clock cannot be set, so this difference stays constant unless someone changes the wall clock.
+Restoring the difference from before the first claim therefore restores the true time. If NTP sets the clock during a fault, the clock reads
+back wrong and the evidence says so.
 """
 
 from __future__ import annotations
@@ -64,6 +66,7 @@ def real_clock_mechanism() -> dict[str, Any]:
 
 def clock_difference() -> int:
     """Return the wall clock minus the monotonic clock, in nanoseconds."""
+    # The two clocks cannot be read at the same instant, so use the midpoint of two monotonic readings.
     before, wall, after = time.clock_gettime_ns(time.CLOCK_MONOTONIC), time.time_ns(), time.clock_gettime_ns(time.CLOCK_MONOTONIC)
     return wall - (before + after) // 2
 
@@ -122,9 +125,15 @@ class RealClock:
         }
 
     def _claim(self) -> ClaimResult:
+        """Claim the sum of the offsets of this run's faults, which sets the clock."""
         return self._claims.acquire(MachineClock.name, {HOST: sum(fault.offset_ns for fault in self._faults.values())})[HOST]
 
     def _verify(self, nodes: list[str], now: ClaimResult | ReleaseResult, true: int | None) -> dict[str, Any]:
+        """Check that the clock has the value that `result` says was set, and return the evidence.
+
+        `true_difference` is the clock difference without any fault. The reported offset is relative to it or, if it is None, to the value
+        set.
+        """
         if now.value is None or now.why:
             return {"in_place": False, "nodes": {}, "why": f"the machine's clock was not set: {now.why}"}
         deviation = clock_difference() - now.value
@@ -143,6 +152,7 @@ class RealClock:
             return {"exercised": False, "in_place": True, "nodes": {}}
         wanted = self._claims.value(MachineClock.name, HOST)
         exercised = wanted is not None and abs(clock_difference() - wanted) <= TOLERANCE_NS
+        # If this run has other faults, claim their sum. Otherwise release the claim.
         if self._faults:
             taken = self._claim()
             proof = self._verify(fault.nodes, taken, taken.was)

@@ -31,7 +31,7 @@ class ClockReading(NamedTuple):
 
 
 def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
-    """Run each vDSO image and return the readings by pid, omitting images that could not be run.
+    """Run each vDSO image (pid -> the bytes of its vDSO) and return the readings by pid, omitting images that could not be run.
 
     This costs one fork, plus 0.1 ms for each image.
     """
@@ -67,14 +67,15 @@ def read_clocks(images: dict[int, bytes]) -> dict[int, ClockReading]:
 
 
 def _take_reading(entry: int) -> ClockReading:
-    """Call clock_gettime at offset `entry` of this process's vDSO, between two system calls that read the true time."""
+    """Call clock_gettime at offset `entry_offset` of this process's vDSO, between two system calls that read the true time."""
     base = vdso_address("self")
+    # Make the code at that address callable as `int clock_gettime(int clock, struct timespec *result)`.
     vdso_clock_gettime = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int, ctypes.c_void_p)(base + entry)
     libc = ctypes.CDLL(None)
     buffer = ctypes.create_string_buffer(16)
 
     def true_time() -> int:
-        libc.syscall(SYS_CLOCK_GETTIME, 0, buffer)
+        libc.syscall(SYS_CLOCK_GETTIME, 0, buffer)  # a raw system call bypasses the patch; 0 is CLOCK_REALTIME
         return _timespec_to_ns(buffer)
 
     true_time()  # the first call through ctypes is slow

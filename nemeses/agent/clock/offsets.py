@@ -23,6 +23,7 @@ def measure_offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
     plus a fork if any is patched.
     """
     found = {node: _read_vdso(pids) for node, pids in nodes.items()}
+    # Only a patched vDSO needs to be run. `read_clocks` takes any integers as keys, so use the nodes' positions.
     patched = {number: code for number, code in enumerate(found.values()) if isinstance(code, bytes) and code != plan_patch().pristine}
     readings = read_clocks(patched) if patched else {}
     machine_info = {"now": time.time_ns(), "boot": Path("/proc/sys/kernel/random/boot_id").read_text().strip()}
@@ -32,6 +33,7 @@ def measure_offsets(nodes: Mapping[str, Sequence[int]]) -> dict[str, Any]:
             results[node] = {"why": code}
         elif number not in patched:  # an unpatched vDSO shows the same time as ours
             results[node] = {"low": 0, "high": 0, **machine_info}
+        # The reading was taken at a true time between `before` and `after`, which bounds the offset from both sides.
         elif number in readings:
             results[node] = {
                 "low": readings[number].shown - readings[number].after,

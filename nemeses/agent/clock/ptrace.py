@@ -101,6 +101,7 @@ class StoppedProcess:
 
     def _wait(self, tid: int, deadline: float) -> int:
         """Wait until the thread stops. Return the signal that it stopped for, 0 for our interrupt or a group stop, or -1 if it exited."""
+        # Poll, because a blocking waitpid has no timeout.
         while True:
             found, status = os.waitpid(tid, WAIT_ALL | os.WNOHANG)
             if found == tid:
@@ -131,6 +132,7 @@ class StoppedProcess:
     def _program_counter(self, tid: int) -> list[int]:
         """Return the thread's program counter as a one-element list, or [] if the thread is gone."""
         registers = ctypes.create_string_buffer(1024)
+        # GETREGSET copies the general registers (NT_PRSTATUS) into the buffer that an iovec, (address, length), describes.
         vector = struct.pack("QQ", ctypes.addressof(registers), len(registers))  # struct iovec
         iovec = ctypes.create_string_buffer(vector, len(vector))
         try:

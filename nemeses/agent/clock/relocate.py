@@ -43,6 +43,8 @@ def build_trampoline(code: bytes, start: int, target: int) -> bytes | None:
 def build_x86_trampoline(code: bytes, start: int, target: int) -> bytes | None:
     """Return the x86_64 trampoline, or None if one of the instructions that overlap the first five bytes is unknown."""
     at, moved = start, b""
+    # Copy whole instructions until they cover all bytes that the jump will overwrite. The next instruction is at
+    # `position` in the original, and goes to `target + len(copied)` in the trampoline.
     while at - start < JUMP_SIZE:
         length = _instruction_length(code[at : at + 16])
         if length == 0:
@@ -55,6 +57,7 @@ def build_x86_trampoline(code: bytes, start: int, target: int) -> bytes | None:
             instruction = instruction[:-4] + struct.pack("<i", displacement + at - (target + len(moved)))
         moved += instruction
         at += length
+    # End with a jump back to the first instruction that was not copied.
     return moved + b"\xe9" + struct.pack("<i", at - (target + len(moved) + JUMP_SIZE))
 
 
@@ -68,6 +71,7 @@ def _instruction_length(code: bytes) -> int:
     mode, register = modrm >> 6, modrm & 7
     if 0x50 <= opcode <= 0x57:  # push
         return prefix + 1
+    # `8 * prefix` is the mask of the REX.W bit if there is a REX prefix, and 0 otherwise.
     if 0xB8 <= opcode <= 0xBF and not code[0] & 8 * prefix:  # mov r32, imm32 (with REX.W the immediate would have 8 bytes)
         return prefix + 5
     # Register operands only: add, sub, xor, cmp, movsxd, test, mov, and arithmetic with an 8-bit (0x83) or 32-bit (0x81)

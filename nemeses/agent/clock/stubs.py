@@ -1,7 +1,10 @@
 """The machine code of the clock stubs, assembled from stub_x86_64.s and stub_aarch64.s.
 
-The bytes are stored here because hosts may have no assembler. A test assembles the sources and compares, so that a copying error cannot go
-unnoticed. Read the sources to see what the code does. Both stubs begin with the same data:
+A stub is the code that `vdso.py` writes into a process to replace its clock functions: it reads the true time and skews it. The bytes are
+stored here because hosts may have no assembler. A test assembles the sources and compares, so that a copying error cannot go unnoticed.
+Read the sources to see what the code does.
+
+Both stubs begin with the same data. It includes two banks (sets of parameters), so that one can be rewritten while the other is in use:
 
     0x00  magic     "SBCLOCK1", which identifies a stub
     0x08  live      which parameter bank is in use, 0 or 1

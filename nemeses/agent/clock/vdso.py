@@ -88,6 +88,7 @@ def vdso_address(pid: object) -> int:
     """Return the address of a process's vDSO. It comes from the auxiliary vector, which is faster to read than /proc/PID/maps."""
     with open(f"/proc/{pid}/auxv", "rb") as file:
         vector = file.read()
+    # The vector is an array of (key, value) pairs, each of two 64-bit words.
     for index in range(0, len(vector) - 15, 16):
         key, value = struct.unpack_from("<QQ", vector, index)
         if key == SYSINFO_EHDR:
@@ -101,6 +102,7 @@ def plan_patch() -> PatchPlan:
     stub = native_stub()
     if stub is None:
         raise Unpatchable(f"there is no clock stub for {os.uname().machine}")
+    # Our own vDSO serves as the unpatched image of every process. Find its functions, and room for the stub.
     start, end = _own_vdso_range()
     with open("/proc/self/mem", "rb", buffering=0) as memory:
         pristine = os.pread(memory.fileno(), end - start, start)
@@ -111,6 +113,8 @@ def plan_patch() -> PatchPlan:
     entries = {name: names.get("__vdso_" + name, names.get("__kernel_" + name)) for name, _ in targets}
     if not entries["clock_gettime"]:
         raise Unpatchable("the vDSO has no clock_gettime")
+    # For each function that this vDSO has, plan a jump from its entry to the stub's matching entry point, and keep the
+    # bytes that the jump will overwrite.
     hooks = []
     for name, target in targets:
         where = entries[name]
@@ -139,6 +143,7 @@ def _parse_elf(pristine: bytes) -> tuple[dict[str, int], int]:
     """Parse the vDSO as a 64-bit ELF file. Return its dynamic symbols (name -> offset) and the end of its loaded segment."""
     (headers,) = struct.unpack_from("<Q", pristine, 32)  # e_phoff: where the program headers begin
     size, count = struct.unpack_from("<HH", pristine, 54)  # e_phentsize, e_phnum
+    # The program headers locate the loaded segment and the dynamic section.
     bias, loaded, dynamic = 0, 0, (0, 0)
     for index in range(count):
         kind, _, offset, address, _, length = struct.unpack_from("<IIQQQQ", pristine, headers + index * size)
@@ -146,11 +151,13 @@ def _parse_elf(pristine: bytes) -> tuple[dict[str, int], int]:
             bias, loaded = address - offset, offset + length
         elif kind == 2:  # PT_DYNAMIC
             dynamic = (offset, length)
+    # The dynamic section, given as (offset, length), is an array of 16-byte (tag, value) pairs.
     table = dict(struct.unpack_from("<QQ", pristine, at) for at in range(dynamic[0], sum(dynamic), 16))
     symbols, strings = table[6] - bias, table[5] - bias  # DT_SYMTAB, DT_STRTAB
     found = {}
     # Each symbol takes 24 bytes, and the first is a null entry. The table ends where the string table begins.
     for at in range(symbols + 24, strings, 24):
+        # st_name is the offset of the symbol's NUL-terminated name in the string table, and st_value is its address.
         name, _, _, _, value = struct.unpack_from("<IBBHQ", pristine, at)
         start = strings + name
         found[pristine[start : pristine.index(b"\0", start)].decode()] = value - bias
@@ -158,10 +165,11 @@ def _parse_elf(pristine: bytes) -> tuple[dict[str, int], int]:
 
 
 def _find_free_space(pristine: bytes, loaded: int, need: int) -> int:
-    """Return an aligned offset with `need` unused bytes behind it, for the stub.
+    """Return an aligned offset that is followed by `size` unused bytes, for the stub.
 
     Prefer the zeros at the end of the image. Otherwise overwrite what follows the loaded segment: section headers, which nothing reads.
     """
+    # `(x + 63) & ~63` rounds up to a multiple of 64, and likewise for 16.
     for at in ((len(pristine.rstrip(b"\0")) + 63) & ~63, (loaded + 15) & ~15):
         if len(pristine) - at >= need:
             return at
@@ -214,7 +222,10 @@ class VdsoMemory:
 
 
 def install_patch(pid: int, params: Params, owner: int) -> None:
-    """Patch the process's wall clock with `params`, or update its existing patch. Raise OSError or Unpatchable on failure."""
+    """Patch the process's wall clock with `params`, or update its existing patch. Raise OSError or Unpatchable on failure.
+
+    `owner` is a nonzero number that is stored in the stub to mark who installed it. A patch with another mark is replaced as a whole.
+    """
     plan = plan_patch()
     with VdsoMemory(pid) as memory:
         # The ELF header is never patched, so a different one means a vDSO to which our offsets do not apply.
@@ -226,6 +237,7 @@ def install_patch(pid: int, params: Params, owner: int) -> None:
             memory.write(plan.stub_at + BANK_OFFSETS[1 - live], struct.pack(BANK_FORMAT, *params))
             memory.write(plan.stub_at + LIVE_OFFSET, struct.pack("<I", 1 - live))
             return
+        # A new patch: fill in the owner and bank 0, which is the live bank of a fresh stub.
         code = bytearray(plan.code)
         struct.pack_into("<Q", code, OWNER_OFFSET, owner)
         struct.pack_into(BANK_FORMAT, code, BANK_OFFSETS[0], *params)
@@ -262,6 +274,7 @@ def _write_while_stopped(memory: VdsoMemory, plan: PatchPlan, writes: list[tuple
 
 
 def _is_hooked(memory: VdsoMemory, plan: PatchPlan) -> bool:
+    """Return True if every clock function begins with our jump to the stub."""
     return all(memory.read(hook.at, len(hook.jump)) == hook.jump for hook in plan.hooks)
 
 

@@ -29,7 +29,18 @@ SYNC_BATCH_BYTES = 16 << 20  # bytes written before they are synced and read bac
 
 
 def choose_actions(damageable: DamageableFiles, what: dict[str, Any], seed: str, slot: int) -> list[DamageAction]:
-    """Return random damage actions for a node's files, or [] if no file is long enough. `slot` is the node's index in the helix layout."""
+    """Return random damage actions for a node's files, or [] if no file is long enough.
+
+    `slot` is the node's index in the helix layout (see `_may_damage`). These keys of `spec` are used:
+
+        kind          "flip", "cut", "copy" or "restore"
+        count         how many actions to sample
+        start, end    the byte range of each file that may be damaged; an end of 0 means the end of the file
+        chunk         the size of a chunk in bytes
+        bytes         the maximum number of bytes that a truncation removes
+        layout        "helix" to limit how many nodes lose the same chunk
+        most, nodes   for that layout: at most `most` out of `nodes` nodes lose any one chunk
+    """
     rng = Random(seed)
     min_size = 2 * int(what["chunk"]) if what["kind"] == "copy" else 1
     found = [(path, *_damageable_range(damageable, path, what)) for path in damageable.files()]
@@ -66,8 +77,8 @@ def _damageable_range(damageable: DamageableFiles, path: str, what: dict[str, An
 def _may_damage(offset: int, what: dict[str, Any], slot: int) -> bool:
     """Return True if the chunk at this offset may be damaged on this node.
 
-    In the helix layout, chunk i may be damaged only on f = what["most"] consecutive nodes out of n, starting from a node that rotates with
-    i. So at most f nodes lose any one chunk.
+    In the helix layout, chunk i may be damaged only on f = spec["most"] consecutive nodes out of n, starting from a node that rotates with
+    i. So at most f nodes lose any one chunk. With n = 3 and f = 1, node 0 may lose chunks 0, 3, 6, ..., and node 1 chunks 1, 4, 7, ...
     """
     if what["layout"] != "helix":
         return True
@@ -92,6 +103,7 @@ def _sample_copy(rng: Random, spans: _Spans, what: dict[str, Any], slot: int) ->
     chunk = int(what["chunk"])
     for _ in range(64):
         path, start, end = spans.sample(rng)
+        # The chunks that lie wholly inside the range. `-(-a // b)` divides and rounds up.
         chunk_indexes = range(-(-start // chunk), end // chunk)
         if len(chunk_indexes) < 2:
             continue
@@ -142,7 +154,8 @@ def apply_damage(
 ) -> list[dict[str, Any]]:
     """Perform the actions and read back their effect. Return {"act", "changed": bits or bytes, "why" on failure} for each.
 
-    Files are synced in batches, because each sync takes milliseconds. Actions fail once the deadline `until` (time.monotonic) has passed.
+    `saved_chunks` is the result of `save_chunks`. Files are synced in batches, because each sync takes milliseconds. Actions fail once
+    `until` (time.monotonic) has passed.
     """
     results: list[dict[str, Any]] = []
     written: list[_Written] = []
@@ -217,6 +230,7 @@ def _read_back(damageable: DamageableFiles, written: list[_Written]) -> None:
             result["why"] = f"{path}: {error.strerror or error}"
             continue
         if kind == "flip":
+            # Count only the bit that we flipped.
             result["changed"] = sum((a ^ b) >> int(numbers[1]) & 1 for a, b in zip(before, after))
         else:
             result["changed"] = sum(a != b for a, b in zip(before, after))

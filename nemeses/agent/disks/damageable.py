@@ -34,7 +34,7 @@ class DamageRoot(NamedTuple):
 
 
 class DamageableFiles:
-    """The files of one node that may be damaged.
+    """The files of one node that may be damaged: those under the roots (`parts`) that match the pattern.
 
     Files are named as in damage actions: by absolute path in a container, and otherwise relative to the data folder.
     """
@@ -96,13 +96,15 @@ class DamageableFiles:
         """Return True if a file has hard links outside this folder."""
         if status.st_nlink < 2:
             return False
+        # Count each inode's names inside the folder, once per folder. If there are fewer than the inode's link count, the
+        # other names are outside.
         if part.fd not in self._link_counts:
             entries = () if _is_file(part.fd) else walk(part.fd, ".", part.excluded, self.deadline)
             self._link_counts[part.fd] = Counter((each.st_dev, each.st_ino) for _, each in entries if each.st_nlink > 1)
         return self._link_counts[part.fd][status.st_dev, status.st_ino] < status.st_nlink
 
     def full_name(self, name: str, data: str) -> str:
-        """Return a file's absolute path. `data` is the data folder, for a node that the run created."""
+        """Return a file's absolute path. `data_folder` is the data folder, for a node that the run created."""
         return name if name.startswith("/") else f"{(self.parts[0].name if self.parts else '') or data}/{name}"
 
     def close(self) -> None:

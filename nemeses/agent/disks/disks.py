@@ -35,9 +35,10 @@ class Disks:
     def __init__(self, ledger: Ledger, pauses: Pauses) -> None:
         self._ledger, self._pauses = ledger, pauses
         self._groups = slow.io_groups(ledger)
-        self._full: dict[str, dict[str, DiskFiller]] = {}
-        self._slow: dict[str, dict[str, DiskThrottler]] = {}
+        self._full: dict[str, dict[str, DiskFiller]] = {}  # fault id -> node -> the file that fills its disk
+        self._slow: dict[str, dict[str, DiskThrottler]] = {}  # fault id -> node -> the throttle on its disk
         self._open_files: dict[str, dict[str, DamageableFiles]] = {}  # fault id -> node -> its files, kept open while the node is killed
+        # fault id -> node -> (the actions chosen in advance, the earlier content of their chunks)
         self._saved_chunks: dict[str, dict[str, tuple[list[Any], dict[int, bytes]]]] = {}
         self._snapshots: dict[str, dict[str, FileSnapshot]] = {}  # node -> its files just before the power loss
         self.commands = {
@@ -49,7 +50,7 @@ class Disks:
         }
 
     def mechanisms(self, own: dict[str, Any] | None) -> dict[str, dict[str, Any]]:
-        """Return the mechanism for each disk effect. `own` is the cluster's report on the run's volumes, or None without any."""
+        """Return the mechanism for each disk effect. `volume_report` is the result of creating the run's volumes, or None without any."""
         if own is None:
             why, hint = volumes.unavailable_reason()
             own = {"works": False, "why": why or NO_VOLUMES_REASON, "mend": hint}
@@ -62,6 +63,8 @@ class Disks:
             "disk:damage": {"name": "writes to the node's files", "works": True},
         }
         throttle = slow.throttle_mechanism(self._groups)
+        # A slow disk needs a volume, except on an attached cluster, where the node's existing disk is throttled. If
+        # throttling itself does not work, report that instead.
         usable = own["works"] or not throttle["works"] or own.get("attached")
         found["disk:slow"] = throttle if usable else {"name": throttle["name"], **refused}
         return found
@@ -100,6 +103,7 @@ class Disks:
             self._pauses.undo(token)
         results: dict[str, Any] = {}
         for node, place in places.items():
+            # An open filler would keep the disk from being unmounted. `reapply` fills it again after the restart.
             for fillers in self._full.values():
                 if node in fillers:
                     fillers[node].close()
@@ -135,6 +139,7 @@ class Disks:
         return results
 
     def _throttle(self, token: str, places: Places, parameters: dict[str, Any]) -> dict[str, Any]:
+        """Slow the nodes' disks, and verify it by timing writes of our own. Return the evidence for each node."""
         held = self._slow.setdefault(token, {})
         results: dict[str, Any] = {}
         for node, place in places.items():
@@ -162,6 +167,9 @@ class Disks:
     def open(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
         """Prepare to damage files before the nodes are killed: open the folders, and save the chunks that will be reverted.
 
+        Besides the keys that `choose_actions` uses, `spec` has "files" (a pattern), "service" ("down" if the node will be killed first),
+        "exact" (node -> actions to replay), "seed" and "slots" (node -> its index in the helix layout).
+
         Return {"nodes": {node: {"in_place", "shared": who else uses the files, "why"?, "refused"?: why they may not be damaged}}}.
         """
         self._close_files(token)
@@ -172,6 +180,8 @@ class Disks:
             try:
                 damageable, shared = open_damageable_files(place, what["files"], what["service"] == "down")
                 held[node], damageable.deadline = damageable, until
+                # Reverting a chunk needs its earlier content, so those actions are chosen now. The others are chosen later,
+                # when the files are damaged.
                 acts = what["exact"].get(node) or (self._choose_actions(damageable, node, what) if what["kind"] == "restore" else [])
                 kept[node] = acts, damage.save_chunks(damageable, acts)
                 if not (acts or damageable.files()):
@@ -191,6 +201,7 @@ class Disks:
         return {}
 
     def _damage(self, token: str, places: Places, what: dict[str, Any]) -> dict[str, Any]:
+        """Damage the files that `open` prepared, close them, and return the evidence for each node."""
         results: dict[str, Any] = {}
         until = time.monotonic() + SCAN_TIMEOUT_S
         try:
@@ -265,6 +276,7 @@ class Disks:
         """Fill or throttle the disks of restarted nodes again."""
         for fillers in self._full.values():
             for node in fillers.keys() & places.keys():
+                # The filler was closed for a remount, and the node is running again.
                 if fillers[node].folder < 0 and places[node]["pids"]:
                     with contextlib.suppress(OSError):
                         fillers[node] = DiskFiller(self._ledger.run, places[node], fillers[node].bytes_to_leave)

@@ -76,7 +76,7 @@ def check_file_count(found: Sized) -> None:
 def walk(fd: int, start: str = ".", excluded: Collection[str] = (), until: float = math.inf) -> Iterator[tuple[str, os.stat_result]]:
     """Yield (path relative to the folder `fd`, status) for the regular files below `start`, skipping symbolic links and `excluded`.
 
-    Raise OSError after the deadline `until` (time.monotonic): an agent that scans for longer than a lease would lose its other faults.
+    Raise OSError after `deadline` (time.monotonic): the watchdog kills an agent that is busy for too long, which ends its other faults.
     """
     for here, folders, names, inside in os.fwalk(start, dir_fd=fd, follow_symlinks=False):
         if time.monotonic() > until:

@@ -23,7 +23,7 @@ class DiskFiller:
     """The unnamed file that fills one node's volume. `free_at_first` and `min_free` are the initial and the lowest free space."""
 
     def __init__(self, run: str, place: dict[str, Any], left: int) -> None:
-        """Allocate all free space except `left` bytes. Raise OSError on failure."""
+        """Allocate all free space except `bytes_to_leave` bytes. Raise OSError on failure."""
         self.bytes_to_leave = left
         self.fd, self.folder = -1, open_folder(place, "disk")
         try:
@@ -52,6 +52,7 @@ class DiskFiller:
                 if error.errno != errno.ENOSPC:
                     raise
                 size = os.fstat(self.fd).st_size
+                # The failed call may have allocated a part, so continue from the file's real size, with half the amount.
                 piece = amount // 2 // BLOCK_SIZE * BLOCK_SIZE
 
     def free_bytes(self) -> int:

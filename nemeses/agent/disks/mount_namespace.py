@@ -17,7 +17,7 @@ from typing import Any
 
 from . import loops, volumes
 
-CLONE_NEWNS = 0x20000  # CLONE_NEWNS
+CLONE_NEWNS = 0x20000
 RECURSIVE, SLAVE = 1 << 14, 1 << 19  # the host's mounts propagate to us, but ours do not propagate to the host
 HINT = "run as root, where mount namespaces and loop devices are allowed"
 _libc = ctypes.CDLL(None, use_errno=True)

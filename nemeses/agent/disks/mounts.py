@@ -33,6 +33,7 @@ def mounts_of(pid: int | str) -> list[Mount]:
     found = []
     with open(f"/proc/{pid}/mountinfo", errors="surrogateescape") as file:
         for line in file:
+            # A line is "ID PARENT DEVICE ROOT POINT OPTIONS ... - TYPE SOURCE OPTIONS" (see proc(5)).
             before, _, after = line.rstrip("\n").partition(" - ")
             fields, (kind, _, options) = before.split(" "), after.split(" ")[:3]
             read_only = "ro" in [*fields[5].split(","), *options.split(",")]
@@ -54,6 +55,7 @@ def is_under(path: str, folder: str) -> bool:
 
 def mount_at(mounts: Sequence[Mount], path: str) -> Mount:
     """Return the mount that holds a path. The path must contain no symbolic links."""
+    # Of the mounts that contain the path, take the deepest; of several at that point, the latest.
     return max(enumerate(mounts), key=lambda each: (is_under(path, each[1].point), len(each[1].point), each[0]))[1]
 
 
@@ -64,7 +66,10 @@ def device_location(mount: Mount, path: str) -> tuple[str, str]:
 
 
 def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[str] = ()) -> bool:
-    """Return True if one of the mounts exposes the folder `place`, a part of it, or a parent of it. Skip the mount points in `ignored`."""
+    """Return True if one of the mounts exposes a folder, a part of it, or a parent of it. Skip the mount points in `ignored`.
+
+    `location` is the folder's (device, path on the device).
+    """
     device, path = place
     return any(
         mount.device == device and (is_under(path, mount.root) or is_under(mount.root, path))
@@ -74,9 +79,10 @@ def overlaps(place: tuple[str, str], mounts: Iterable[Mount], ignored: Sequence[
 
 
 def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: float) -> str:
-    """Return a process that has a file in the folder `place` open, such as "vim (812)", or "" if none is found.
+    """Return a process that has a file in a folder open, such as "vim (812)", or "" if none is found.
 
-    Skip the mount namespaces in `ignored`, and give up at the deadline `until` (time.monotonic).
+    `location` is the folder's (device, path on the device). Skip the mount namespaces in `ignored`, and give up at `deadline`
+    (time.monotonic).
     """
     device, path = place
     own = namespace(os.getpid(), "mnt")
@@ -86,6 +92,8 @@ def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: f
         if not mount_namespace or mount_namespace in ignored or pid in (os.getpid(), os.getppid()) or time.monotonic() > until:
             continue
         try:
+            # Work out the paths under which this namespace sees the folder. An empty result is not final, because it may come
+            # from a process with a restricted view.
             if not paths_by_namespace.get(
                 mount_namespace
             ):  # a kernel thread, or a process in a chroot, sees none of its namespace's mounts
@@ -97,6 +105,7 @@ def find_outside_user(place: tuple[str, str], ignored: Collection[str], until: f
                 paths_by_namespace[mount_namespace] = [
                     f"{each.point.rstrip('/')}/{path[len(each.root) :].strip('/')}".rstrip("/") for each in mounts
                 ]
+            # Compare the process's open files with those paths.
             for opened in _open_files(pid) if paths_by_namespace[mount_namespace] else ():
                 if any(is_under(opened, each) for each in paths_by_namespace[mount_namespace]):
                     with open(f"/proc/{pid}/comm", errors="replace") as file:
@@ -123,6 +132,7 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
     resolved: list[str] = []
     pending = [part for part in path.split("/") if part not in ("", ".")]
     links = 0
+    # Invariant: `resolved` exists and contains no links; `pending` is the rest of the path.
     while pending:
         part = pending.pop(0)
         if part == "..":
@@ -139,6 +149,7 @@ def real_path(root: str, path: str) -> tuple[str, list[str]]:
         links += 1
         if links > MAX_SYMLINKS:
             return "/" + "/".join(resolved), [part, *pending]
+        # Replace the link by the components of its target. An absolute target starts again at `root`.
         target = os.readlink(full_path)
         if target.startswith("/"):
             resolved = []

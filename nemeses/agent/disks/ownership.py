@@ -33,7 +33,7 @@ PSEUDO_FILE_SYSTEMS = re.compile(
 NETWORK_FILE_SYSTEMS = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|afs|gfs2|ocfs2|beegfs|fuse\.(glusterfs|sshfs|s3fs|rclone)")
 MEMORY_FILE_SYSTEMS = frozenset(("tmpfs", "ramfs"))
 NON_DATA_PATHS = frozenset(("etc", "run", "tmp", "usr", "var/log", "var/cache", "var/run", "var/tmp", ".dockerenv"))
-SCAN_TIMEOUT_S = 1.5  # time limit for each folder, because the agent has leases to renew
+SCAN_TIMEOUT_S = 1.5  # time limit for each folder, because the watchdog kills an agent that is busy for too long
 MAX_LISTED = 3
 
 
@@ -55,11 +55,13 @@ class _Node(NamedTuple):
 
 
 def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tuple[DamageableFiles, list[str]]:
-    """Open the files of a node that may be damaged. Return them and their other users, which only an explicit path allows.
+    """Open the files of a node that may be damaged. Return them, and the names of the others who use them.
 
-    `down` says that the node will be killed first. Raise NotPermitted or OSError on failure.
+    Files that others use are included only if `pattern` is an absolute path. `will_be_killed` says that the node is killed before the
+    damage. Raise NotPermitted or OSError on failure.
     """
     ownership, root = place.get("whose"), str(place["root"])
+    # A node that the run created: its data folder may be damaged, and nothing else.
     if ownership is None:
         data = str(place.get("data") or "")
         if not pattern.startswith("/"):
@@ -68,6 +70,7 @@ def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tu
         if not data or not is_under(folder, data):
             raise NotPermitted(f"{pattern} is not in its data folder, {data}, and only files there may be damaged: give one of them")
         return DamageableFiles([DamageRoot(data, open_folder(place))], resolved), []
+    # A container that someone else created: collect its mounts and those of the other containers, to see what they share.
     others = {}
     for name, (pid, whole_host) in ownership["others"].items():
         try:
@@ -75,7 +78,7 @@ def open_damageable_files(place: dict[str, Any], pattern: str, down: bool) -> tu
         except OSError:
             continue  # the container has just exited
     try:
-        mounts = mounts_of(root.split("/")[2])
+        mounts = mounts_of(root.split("/")[2])  # the root is /proc/PID/root
     except (FileNotFoundError, ProcessLookupError):
         raise OSError(errno.ESRCH, "it has just ended") from None
     node = _Node(root, place["pids"], mounts, ownership["folders"], others)
@@ -96,6 +99,7 @@ def _open_explicit_files(node: _Node, pattern: str, down: bool) -> tuple[Damagea
     """Open the files named by an absolute pattern, even if others use them. Stay on their mount, and skip mounts nested in it."""
     folder, resolved = _resolve_pattern(node.root, pattern)
     single_file = resolved if os.path.isfile(node.root + resolved) else ""
+    # Look at the first component after the existing folder: unless it has a wildcard, it names something that is missing.
     has_wildcard = any(letter in resolved[len(folder) :].strip("/").partition("/")[0] for letter in "*?[")
     if folder == "/" and has_wildcard:
         raise NotPermitted(f"{pattern} names no folder: begin it with a folder's path, as in /app/logs/*")
@@ -109,6 +113,7 @@ def _open_explicit_files(node: _Node, pattern: str, down: bool) -> tuple[Damagea
         raise NotPermitted(f"{folder} is read-only there, so it cannot change under the node")
     if mount.kind in MEMORY_FILE_SYSTEMS and down:
         raise NotPermitted(f"{folder} is in memory and is lost when the node is killed: damage it while the node runs, -p service=alive")
+    # Find out who else uses the files: containers that have them mounted now, and those that the cluster knows of.
     place = device_location(mount, single_file if mount.point == single_file else folder)
     shared = {name for name, (mounts, whole_host) in node.others.items() if overlaps(place, mounts, whole_host)}
     for folder_info in node.folders:

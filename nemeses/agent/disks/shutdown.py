@@ -44,6 +44,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
     results: dict[str, dict[str, Any]] = {}
     open_fds: dict[str, int] = {}
     with contextlib.ExitStack() as stack:
+        # Do the slow work first (opening, checking, snapshots), so that the shutdowns below follow each other closely.
         for node, place in places.items():
             try:
                 open_fds[node] = stack.enter_context(opened_folder(place))
@@ -53,6 +54,7 @@ def shut_down(run: str, places: dict[str, dict[str, Any]], journal: str, seen: b
             except OSError as error:
                 open_fds.pop(node, None)
                 results[node] = {"in_place": False, "why": f"{node}: {error}"}
+        # Shut all disks down, and only then verify each.
         flag = struct.pack("I", FLUSH_LOG if journal == "written" else LOSE_LOG)
         for node, fd in open_fds.items():
             try:
@@ -100,6 +102,7 @@ def remount_disk(run: str, node: str, place: dict[str, Any], before: dict[str, F
         if disk and os.path.ismount(disk):
             volumes.unmount(disk)
         deadline = time.monotonic() + RELEASE_TIMEOUT_S
+        # The old mount must be gone from every namespace. Otherwise Linux would reuse the file system that was shut down.
         while volumes.is_in_use(device):
             if time.monotonic() > deadline:
                 raise OSError(errno.EBUSY, f"{node}: {volumes.describe_user(device)} still uses the file system on {device}")

@@ -65,7 +65,10 @@ def bytes_transferred(counters: str, device: str) -> int:
 
 
 class DiskThrottler:
-    """One fault's throttle on one node's disk."""
+    """One fault's throttle on one node's disk.
+
+    `bytes_per_s` and `per_s` (operations per second) are the limits; 0 means no limit. `sectors` counts the node's I/O under the throttle.
+    """
 
     def __init__(self, made: NodeGroups, claims: Claims, node: str, place: dict[str, Any], bytes_per_s: int, per_s: int) -> None:
         self._groups, self.node, self._claims = made, node, claims
@@ -89,6 +92,7 @@ class DiskThrottler:
         Raise OSError on failure, or if the node's own limits are already that strict.
         """
         bytes_per_s, per_s = ([getattr(each, name) for each in every] for name in ("bytes_per_s", "per_s"))
+        # The request is [bytes read, bytes written, reads, writes] per second, each the smallest nonzero limit.
         wants = [min(filter(None, each), default=0) for each in (bytes_per_s, bytes_per_s, per_s, per_s)]
         taken = self._claims.acquire("disk", {self.where: wants}).get(self.where)
         if taken is None or taken.why:
@@ -119,6 +123,7 @@ class DiskThrottler:
 
     def measure(self) -> tuple[float, float]:
         """Time synced writes in the node's group. Return (the seconds taken, the minimum expected with the throttle in force)."""
+        # Choose the number and size of the writes so that they take about PROBE_S under the throttle.
         writes = max(4, int(self.per_s * PROBE_S)) if self.per_s else 1
         size = min(MAX_PROBE_BYTES, max(4096, int(self.bytes_per_s * PROBE_S / writes))) if self.bytes_per_s else 4096
         read_end, write_end = os.pipe()
@@ -139,7 +144,7 @@ class DiskThrottler:
             raise OSError(errno.EIO, "a write of our own in its group failed")
         (took,) = struct.unpack("d", answer)
         expected = max(writes * size / self.bytes_per_s if self.bytes_per_s else 0.0, (writes - BURST) / self.per_s if self.per_s else 0.0)
-        return float(took), expected / 2
+        return float(took), expected / 2  # half, as a tolerance
 
     def _time_synced_writes(self, size: int, writes: int) -> float:
         with opened_folder(self.place, "disk" if self.place.get("disk") else "data") as fd:

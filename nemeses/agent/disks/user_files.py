@@ -31,7 +31,7 @@ MAX_FILES_SCANNED = 5000
 def find_user_file(fd: int, excluded: Collection[str] = (), of_host: bool = False) -> str:
     """Return the relative path of a file or folder that a person probably created, or "" if none is found.
 
-    `of_host` says that this is a folder of the host, where people also keep notes and data sets.
+    `is_host_folder` says that this is a folder of the host, where people also keep notes and data sets.
     """
     for name in sorted(os.listdir(fd)):
         if USER_FILE_NAMES.fullmatch(name):

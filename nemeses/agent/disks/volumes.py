@@ -45,8 +45,9 @@ def unavailable_reason() -> tuple[str, str]:
 
 
 def create_volumes(plan: dict[str, Any]) -> dict[str, Any]:
-    """Create volumes for a run's nodes. Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why",
-    "mend"}.
+    """Create volumes for a run's nodes, as described by `plan` (see `volume_command.py` for its keys).
+
+    Return {"works": True, "devices": {node: path}}, or clean up and return {"works": False, "why", "mend"}.
     """
     if plan.get("alone"):
         unmount_copies()

@@ -95,12 +95,16 @@ class NodeGroups:
         members = [process for process in processes if process.is_alive()]
         folders = {group_of(process.pid, self.controller, self.hierarchy) for process in members}
         known = self.folders.get(node, "")
+        # Nothing to do if all processes are already in the group that we chose before.
         if not members or (known and folders == {known}):
             return known
+        # Use the deepest group that contains them all, if it holds nobody else and we have not created a group below it.
         parent = os.path.commonpath(folders)
         if not known.startswith(f"{parent}/{CGROUP_PREFIX}") and parent != self.hierarchy.mount and _is_exclusive(parent, members):
             self.folders[node] = parent
             return parent
+        # Otherwise move the processes into a group of ours. Each move is a claim (`claims.py`), which records where the
+        # process came from.
         folder = self.folders[node] = known if os.path.basename(known).startswith(CGROUP_PREFIX) else self._create(node, members[0].pid)
         self._ledger.group_users.setdefault(folder, set()).add((self.controller, node))
         wants = dict.fromkeys((f"{process.pid}:{process.started}" for process in members), folder[len(self.hierarchy.mount) :])
@@ -112,6 +116,8 @@ class NodeGroups:
         original_group = group_of(pid, self.controller, self.hierarchy)
         if os.path.basename(original_group).startswith(f"{CGROUP_PREFIX}{self._ledger.run}_"):
             return original_group  # v2: already created for another kind of limit
+        # In version 2, a controller works only in the children of a group that enables it in cgroup.subtree_control. So
+        # climb to the nearest such group.
         parent = original_group
         while (
             self.hierarchy.version == 2
@@ -134,6 +140,7 @@ class NodeGroups:
         if users or ("cgroup", folder) not in self._ledger.changes:
             return []
         self._ledger.group_users.pop(folder, None)
+        # Releasing the claims that moved processes into this group moves them back.
         wants = folder[len(self.hierarchy.mount) :]
         moved = [where for kind, where, want in self._ledger.claims.own_claims(self._kind) if want == wants]
         failures = [f"{node}: {dropped.why}" for dropped in self._ledger.claims.release(self._kind, moved).values() if dropped.why]
@@ -165,7 +172,10 @@ def _is_probe(pid: int) -> bool:
 
 
 def remove_group(folder: str, how: dict[str, str]) -> None:
-    """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone."""
+    """Move the processes of one of our groups back, and remove the group. Do nothing if it is gone.
+
+    `undo_data["home"]` is the group that they came from. If it is unknown or gone, they move to the parent group.
+    """
     original_group = how["home"] if how["home"] and os.path.isdir(how["home"]) else os.path.dirname(folder)
     for _ in range(MAX_REMOVE_ATTEMPTS):
         try:

@@ -38,9 +38,9 @@ class CpuLimit(Limit):
         self._groups = NodeGroups(ledger, "cpu", found) if found is not None else None
         self._claim_keys: dict[str, str] = {}  # node -> the claim key of its group
         self.throttle = SignalThrottle(ledger)
-        self._slowed: dict[str, set[Process]] = {}
-        self._throttled: dict[str, int] = {}
-        self._interrupted: set[str] = set()
+        self._slowed: dict[str, set[Process]] = {}  # node -> its processes that are throttled by signals
+        self._throttled: dict[str, int] = {}  # node -> how often its group had been throttled before the fault
+        self._interrupted: set[str] = set()  # nodes for which the signalling child was found dead
 
     def mechanism(self) -> dict[str, Any]:
         """Return the mechanism: a cgroup quota if a group can be created, otherwise SIGSTOP and SIGCONT."""
@@ -52,7 +52,10 @@ class CpuLimit(Limit):
         return {"name": "SIGSTOP and SIGCONT in turns", "works": True}
 
     def apply(self, node: str, members: list[Process], amounts: list[Any]) -> dict[str, Any]:
-        """Apply the smallest share, verify it with a busy probe process, and return the evidence."""
+        """Apply the smallest share, verify it with a busy probe process, and return the evidence.
+
+        `amounts` has the percentage of each active fault on this node, the newest last.
+        """
         percent = min(float(amount) for amount in amounts)
         share = max(percent, MIN_PERCENT) / 100
         if self._groups is None:
@@ -64,6 +67,7 @@ class CpuLimit(Limit):
                 why = f"{node} has a limit of its own of {own_share * 100:g} % of a CPU: ask for less"
                 return {"percent": percent, "in_place": False, "why": why}
             window = max(WINDOW_PERIODS * period / 1e6, 0.1)
+        # The highest share that the probe may get. With a quota, allow for two extra periods in the window.
         allowed = share * SLACK + (0 if self._groups is None else share * 2 * PERIOD_US / 1e6 / window)
         total = measured = 0.0
         for window_count in range(1, MAX_WINDOWS + 1):
@@ -112,6 +116,8 @@ class CpuLimit(Limit):
         child = os.fork()
         if child == 0:
             try:
+                # Wait until the parent has put us under the signal throttle, if that is used. Then spin, and report CPU time
+                # divided by elapsed time.
                 os.read(start_read, 1)
                 if self._groups is not None:
                     self._groups.join(node)

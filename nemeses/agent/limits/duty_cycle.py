@@ -29,7 +29,10 @@ MAX_FDS = 256  # the agent has fewer descriptors open than this
 
 
 class DutyCycle(ProcessValue):
-    """The claim that a process runs only part of each cycle. Each claim requests a share; the run with the smallest sends the signals."""
+    """The claim (`claims.py`) that a process runs only part of each cycle.
+
+    Each claim requests a share of the cycle. Only the run with the smallest share sends the signals.
+    """
 
     name = "turns"
     watched = False
@@ -79,7 +82,10 @@ class SignalThrottle:
             self._ledger.record_undone("throttle", process_key(process))
 
     def exempt(self, process: Process, on: bool) -> None:
-        """Suspend (`on`) or resume the throttling of a process, for the duration of a pause. Once suspended, the process is running."""
+        """Suspend or resume the throttling of a process, for the duration of a pause.
+
+        When a call that suspends it returns, the process is running and gets no more signals from us.
+        """
         if on == (process in self._exempted):
             return
         (self._exempted.add if on else self._exempted.discard)(process)
@@ -96,6 +102,8 @@ class SignalThrottle:
         entries, run = self._ledger.claims.record.read()["things"], self._ledger.run
         rows: list[list[float]] = []
         for process, share in self._shares.items():
+            # Signal a process only if our share is the smallest (the run id breaks ties) and no other run has paused it. Our
+            # SIGCONT would end that pause.
             turns = entries.get(f"turns {process_key(process)}", {"by": {}})["by"]
             stops = set(entries.get(f"stop {process_key(process)}", {"by": ()})["by"]) - {run}
             is_ours = min(((each, other) for other, each in turns.items()), default=(share, run))[1] == run
@@ -128,7 +136,7 @@ class SignalThrottle:
 
 
 def continue_process(key: str, how: Any) -> None:
-    """Continue a throttled process, unless it is gone or a run has paused it. `how` is the location of the shared record."""
+    """Continue a throttled process, unless it is gone or a run has paused it. `record_folder` is the location of the shared record."""
     pid, started = (int(word) for word in key.split(":"))
     if (
         identify_process(pid) == Process(pid, started)
@@ -144,6 +152,7 @@ UNDO_FUNCTIONS["throttle"] = continue_process
 
 
 def _start_child() -> tuple[int, int, int]:
+    """Fork the child that sends the signals. Return (the pipe for commands, the pipe for acknowledgements, its pid)."""
     (commands, write), (read, acknowledgements) = os.pipe(), os.pipe()
     child = os.fork()
     if child == 0:
@@ -179,11 +188,13 @@ def _run_cycles(commands: int, acknowledgements: int) -> None:
             _signal([each for each in throttled if each[0] == moment], signal.SIGSTOP)
         else:
             continue
+        # Each line is a complete list of processes, so only the last one matters. No data means that the pipe was closed.
         data = os.read(commands, 1 << 20)
         *lines, partial_line = (partial_line + data).split(b"\n")
         if data and not lines:
             continue
         now = [(share, Process(pid, started)) for pid, started, share in json.loads(lines[-1])] if data else []
+        # Continue the processes that left the list before acknowledging, so that none stays stopped.
         keep = {process for _, process in now}
         _signal([each for each in throttled if each[1] not in keep], signal.SIGCONT)
         if not data:

@@ -28,7 +28,7 @@ class DescriptorLimit(Limit):
     def __init__(self, ledger: Ledger) -> None:
         self._claims = ledger.claims
         self._limits: dict[str, dict[Process, tuple[int, int]]] = {}  # node -> process -> (descriptors left free, the rlimit for that)
-        self._waiting: dict[str, int] = {}
+        self._waiting: dict[str, int] = {}  # node -> the highest number of unaccepted connections seen
 
     def mechanism(self) -> dict[str, Any]:
         """Report whether prlimit works on this machine."""
@@ -94,9 +94,11 @@ def _is_limited(process: Process, limits_by_process: dict[Process, tuple[int, in
 
 
 def limit_leaving_free(pid: int, left: int) -> int:
-    """Return the limit under which a process can open exactly `left` more descriptors."""
+    """Return the limit under which a process can open exactly `free_count` more descriptors."""
     used = {int(name) for name in os.listdir(f"/proc/{pid}/fd")}
     limit = 0
+    # The limit bounds descriptor numbers, not their count. Walk up past `free_count` unused numbers, and stop at the next
+    # unused one.
     while limit in used or left > 0:
         left -= limit not in used
         limit += 1
@@ -119,5 +121,7 @@ def count_unaccepted(pid: int) -> int:
                 rows = [line.split() for line in file.readlines()[1:]]
         except OSError:
             continue
+        # Column 3 is the state and column 4 is "tx_queue:rx_queue". For a listening socket, rx_queue is the length of its
+        # accept queue.
         waiting += sum(int(row[4].partition(":")[2], 16) for row in rows if row[3] == TCP_LISTEN)
     return waiting

@@ -1,8 +1,11 @@
 """The claimable values of control groups: CPU quota, memory limit, disk throttle, and the group that a process is in.
 
-Versions 1 and 2 use different files for the same setting. These classes give each setting one representation, and one rule for combining
-claims. No rule gives a group more than its owner did. A claim key includes the group's inode number, so that a later group with the same
-name is not mistaken for it.
+A claim is one harness's request for a value; `claims.py` combines the claims and restores the original afterwards. Cgroup versions 1 and 2
+use different files for the same setting. These classes give each setting one representation, and one rule for combining claims. No rule
+gives a group more than it had originally.
+
+A group is identified by the key "CONTROLLER:PATH#INODE". The inode number keeps a later group with the same name from being mistaken for
+it.
 """
 
 from __future__ import annotations
@@ -56,6 +59,7 @@ class CpuQuota(ValueKind):
             write(f"{folder}/cpu.max", f"{'max' if quota < 0 else quota} {period}")
             return
         files = [("cpu.cfs_period_us", period), ("cpu.cfs_quota_us", quota)]
+        # The share is quota / period. A shorter period with the old quota would raise it, so then the quota goes first.
         if quota < 0 or period < int(read(f"{folder}/cpu.cfs_period_us")):
             files.reverse()
         for file, number in files:
@@ -66,6 +70,7 @@ class CpuQuota(ValueKind):
         share = min(wants)
         if share_of(was) <= share:
             return was
+        # For a very small share, lengthen the period so that the quota does not fall below Linux's minimum.
         period = min(max(PERIOD_US, math.ceil(MIN_QUOTA_US / share)), MAX_PERIOD_US)
         return [max(MIN_QUOTA_US, round(period * share)), period]
 

@@ -54,6 +54,7 @@ def _undo(run: str, folder: str, name: str, value: str) -> str:
         old_kind, _, key = name[len(PROCESS_PREFIX) :].partition(".")
         pid, started, resource = (*key.split(":"), "")[:3]
         return _restore_process(CURRENT_KIND_NAMES[old_kind, resource], f"{pid}:{started}", was) if owner == run else ""
+    # Any other attribute is named after one of the group's files.
     owner, _, was = value.partition(" ")
     if owner != run:
         return ""

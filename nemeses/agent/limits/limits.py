@@ -1,8 +1,8 @@
 """The base class for resource limits, and the manager that tracks them by fault.
 
 CPU, memory, descriptor and priority limits all have to handle overlapping faults, nodes that restart during a fault, and processes that
-fork. Each kind of limit claims a value before changing it. Limits only ever reduce a resource, and of overlapping faults the strictest
-applies.
+fork. Each kind of limit changes a value through a claim (`claims.py`), which records the original and coordinates with other harnesses.
+Limits only ever reduce a resource, and of overlapping faults the strictest applies.
 """
 
 from __future__ import annotations
@@ -56,8 +56,8 @@ class Limits:
         self._faults: dict[str, dict[tuple[str, str], Any]] = {}  # fault id -> (kind, node) -> requested amount
         self._start_times: dict[str, float] = {}
         self._places: dict[str, dict[str, Any]] = {}
-        self._refused: dict[tuple[str, str], str] = {}
-        self.mechanisms: dict[str, str] = {}
+        self._refused: dict[tuple[str, str], str] = {}  # (kind, node) -> why a later process could not be limited
+        self.mechanisms: dict[str, str] = {}  # kind -> the name of its mechanism
 
     def open(self) -> dict[str, dict[str, Any]]:
         """Try out each kind of limit, and return "limit:NAME" -> mechanism."""
@@ -66,7 +66,7 @@ class Limits:
         return {f"limit:{name}": mechanism for name, mechanism in found.items()}
 
     def limit(self, token: str, limits: dict[str, Any], places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Apply the limits to the nodes, and return the evidence for each node."""
+        """Apply the limits (name of a Limit -> requested amount) to the nodes, and return the evidence for each node."""
         start = time.monotonic()
         self._start_times[token] = start
         requests = self._faults.setdefault(token, {})
@@ -117,6 +117,7 @@ class Limits:
             results[node] = self.kinds[name].statistics(node)
             if why := self._refused.pop((name, node), ""):
                 results[node] = {**results[node], "why": why}
+            # If other faults still limit the node, apply what they request. Otherwise restore the original.
             if self._amounts(name, node):
                 self._apply(name, node)
             else:

@@ -37,8 +37,8 @@ class MemoryHeadroom(Limit):
         self._claims = ledger.claims
         self._groups = NodeGroups(ledger, "memory", found) if found is not None else None
         self._limit: dict[str, tuple[str, int, int]] = {}  # node -> (claim key of its group, headroom in bytes, resulting limit)
-        self._initial_counts: dict[str, tuple[int, int]] = {}
-        self._bounded: dict[str, dict[Process, int]] = {}
+        self._initial_counts: dict[str, tuple[int, int]] = {}  # node -> the result of `_counts` before the fault
+        self._bounded: dict[str, dict[Process, int]] = {}  # node -> process -> its address space limit
 
     def mechanism(self) -> dict[str, Any]:
         """Return the mechanism: a cgroup limit if a group can be created, otherwise a limit on the address space."""
@@ -56,6 +56,8 @@ class MemoryHeadroom(Limit):
             return self._limit_address_space(node, members, headroom)
         folder = self._groups.enter(node, members)
         where = group_key(folder, self._groups.hierarchy, "memory")
+        # Measure the usage only for a new group or a new headroom. This runs every second, and the limit would otherwise
+        # follow the node's growth.
         known = self._limit.get(node, ("", 0, 0))
         if known[:2] != (where, headroom):
             used = int(read(f"{folder}/{USAGE_FILE[self._groups.hierarchy.version]}"))
@@ -64,6 +66,8 @@ class MemoryHeadroom(Limit):
         taken = self._claims.acquire("memory", {where: known[2]}).get(where)
         if taken is None:
             raise OSError("it has just ended")
+        # The value is [version, limit, swap limit]. The fault fails if our limit is not in force, or is no stricter than
+        # the original.
         original_limit, actual_limit = (
             parse_memory_limit(taken.was[1]) if taken.was else 0,
             parse_memory_limit(KINDS["memory"].read(where)[1]),
@@ -76,6 +80,8 @@ class MemoryHeadroom(Limit):
 
     def _limit_address_space(self, node: str, members: list[Process], headroom: int) -> dict[str, Any]:
         bounded, wants = self._bounded.setdefault(node, {}), {}
+        # A process keeps the limit that it got first. For a new one, add the headroom to its size, the first field of
+        # statm.
         for process in members:
             if process not in bounded or not _is_bounded(process, bounded):
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{process.pid}/statm") as file:

@@ -53,6 +53,7 @@ def set_soft_limit(pid: int, name: str, soft: int) -> None:
         return
     except PermissionError:
         pass
+    # Retry in a child that has taken on the process's user and group. The agent must not give up its own.
     status = os.stat(f"/proc/{pid}")
     helper_pid = os.fork()
     if helper_pid == 0:

@@ -60,6 +60,7 @@ class Scheduling(Limit):
         how = amounts[-1]
         old = self._nodes.get(node)
         noise = self._nodes[node] = _Noise(how, random.Random(how.get("seed", 0)))
+        # A later fault on the same node takes over the originals and the statistics.
         if old is not None:
             noise.originals, noise.sample_count, noise.initial_wait_ns, noise.shared = (
                 old.originals,
@@ -121,6 +122,8 @@ class Scheduling(Limit):
         if noise is None:
             return {"exercised": False}
         now = {tid: get_priority_or(tid, NO_THREAD) for tid in noise.assigned}
+        # Count the threads that still have the priority we gave them. If another harness sets priorities too, count all
+        # that still exist.
         unchanged = sum(now[tid] != NO_THREAD if noise.shared else now[tid] == wanted for tid, wanted in noise.assigned.items())
         waited = sum(max(0, waited_ns(process.pid) - before) for process, before in noise.initial_wait_ns.items() if process.is_alive())
         return {"exercised": unchanged > 0, "draws": noise.sample_count, "threads": unchanged, "waited_ms": round(waited / 1e6, 1)}
@@ -163,7 +166,7 @@ def get_priority(tid: int) -> Priority:
 
 
 def get_priority_or(tid: int, otherwise: Priority) -> Priority:
-    """Return a thread's priority, or `otherwise` if the thread is gone."""
+    """Return a thread's priority, or `default` if the thread is gone."""
     try:
         return get_priority(tid)
     except ProcessLookupError:
@@ -190,13 +193,17 @@ def waited_ns(pid: int) -> int:
 
 
 def original_priority(tid: int, own: dict[str, Any]) -> Priority:
-    """Return a thread's original priority, or that of its process if the thread started later."""
+    """Return a thread's original priority, or that of its process if the thread started later.
+
+    `originals` is the value of ThreadPriorities from before the fault.
+    """
     policy, real_time, nice = own["threads"].get(str(tid), own["leader"])
     return policy, real_time, nice
 
 
 def cap_priority(drawn: Priority, own: Priority) -> Priority:
     """Return the sampled priority, lowered where it would be higher than the thread's original one."""
+    # Take the worse policy and the higher nice value. A real-time original is better than any sampled policy.
     return max(drawn[0], own[0], key=POLICIES_BEST_FIRST.index) if own[0] in POLICIES_BEST_FIRST else drawn[0], 0, max(drawn[2], own[2])
 
 

@@ -22,7 +22,10 @@ SSH_CONNECTION_VARIABLE = "SPLITBRAIN_SSH"  # environment variable with the agen
 def choose_at_receiver(
     run: str, lease_s: float, ledger: Ledger, keep: Sequence[SshConnection]
 ) -> tuple[InetTable | BlackholeRules | None, str]:
-    """Return (the first mechanism that works on this host or None, why the better ones do not work or "")."""
+    """Return (the first mechanism that works on this host or None, why the better ones do not work or "").
+
+    `protected` lists the harness's ssh connections, which must never be blocked.
+    """
     connections = [*keep, *([words] if (words := own_ssh_connection()) else [])]
     try:
         table = InetTable(run, lease_s, connections)

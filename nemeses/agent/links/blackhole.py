@@ -60,6 +60,7 @@ def remove_rule(netns: str, source: str) -> None:
 def _add_rule(netns: str, source: str) -> None:
     family = _family(source)
     with in_netns(netns), Rules() as rules:
+        # Add the new local lookup before deleting the old one, so that there is never a moment without one.
         rules.add(family, LOCAL_PREFERENCE, TO_TABLE, table=LOCAL_TABLE)
         rules.delete(family, 0, TO_TABLE, table=LOCAL_TABLE)
         rules.add(family, BLOCK_PREFERENCE, BLACKHOLE, source)
@@ -160,6 +161,7 @@ class BlackholeRules:
     def protect(self, connections: Iterable[Sequence[object]]) -> None:
         """Protect more ssh connections, each given as (client address, port, server address, port)."""
         for client, server in ((normalize_address(str(each[0])), normalize_address(str(each[2]))) for each in connections):
+            # Protect whichever end is not this host.
             self._protected_peers |= {client} if is_local_address(server) else {server} if is_local_address(client) else set()
 
     def refusal_reason(self, source: str) -> str:
@@ -167,7 +169,10 @@ class BlackholeRules:
         return f"without nft, the controller's own connection with {source} would be cut too" if source in self._protected_peers else ""
 
     def set_blocked(self, pairs: Iterable[AddressPair], netns_of: Mapping[str, str], of_others: Iterable[AddressPair] = ()) -> None:
-        """Replace the set of blocked pairs, keeping rules that other runs need. This is not atomic; each receiver takes about 1 ms."""
+        """Replace the set of blocked pairs. This is not atomic; each receiver takes about 1 ms.
+
+        `netns_of` maps each address to the namespace of its node. Rules that other runs need for their own blocked pairs are kept.
+        """
         shared = {(netns_of.get(destination, ""), source) for source, destination in of_others}
         wanted = {pair: netns_of.get(pair[1], "") for pair in pairs}
         missing = [pair for pair, netns in wanted.items() if not netns and not self.on_host]
@@ -175,6 +180,8 @@ class BlackholeRules:
             raise OSError(errno.ENOENT, f"{missing[0][1]} has no network namespace to put a rule into")
         # A node that is down has no namespace. Its links are blocked again when it is back.
         wanted = {pair: netns for pair, netns in wanted.items() if not netns or os.path.exists(netns)}
+        # A rule covers one source in one namespace, so several pairs may share it. Remove it only when no pair of any run
+        # needs it.
         for pair, netns in self._pairs.items():
             still_needed = (netns, pair[0]) in shared or any(w[0] == pair[0] and n == netns for w, n in wanted.items())
             if wanted.get(pair) != netns and not still_needed:
@@ -182,6 +189,7 @@ class BlackholeRules:
                     remove_rule(netns, pair[0])
         for netns, source in {(netns, source) for (source, _), netns in wanted.items()}:
             _add_rule(netns, source)
+        # Restore the original order in the namespaces that have no rule left.
         for netns in set(self._pairs.values()) - set(wanted.values()) - {netns for netns, _ in shared}:
             with contextlib.suppress(FileNotFoundError):
                 restore_order(netns)
@@ -190,6 +198,7 @@ class BlackholeRules:
         self._pairs = wanted
 
     def _listen(self, wanted: dict[AddressPair, str]) -> None:
+        """Start new counters for the blocked pairs, one in each receiver's namespace."""
         for counter in self._counters.values():
             counter.close()
         by_netns: dict[str, set[AddressPair]] = {}
@@ -234,6 +243,7 @@ class ArrivalCounter:
                 data, address = self._socket.recvfrom(64)
             except OSError:
                 break
+            # The address of a packet socket is (interface, EtherType, packet type, ...).
             if address[2] != OUTGOING and address[1] in IP:  # frames from before the filter was attached are checked here
                 pair = _addresses(data)
                 if pair in self._pairs:
@@ -246,6 +256,7 @@ class ArrivalCounter:
 
 
 def _addresses(data: bytes) -> tuple[str, str]:
+    """Return the source and destination address in an IPv4 or IPv6 header."""
     if data[0] >> 4 == 6:
         return normalize_address(socket.inet_ntop(socket.AF_INET6, data[8:24])), normalize_address(
             socket.inet_ntop(socket.AF_INET6, data[24:40])
@@ -264,9 +275,13 @@ def _source_filter(sources: list[str]) -> list[tuple[int, int, int, int]]:
     # A step is (opcode, steps to skip if true, steps to skip if false, operand). Branch on the IP version, then compare
     # the source with each address. A match jumps to the last step, which accepts.
     steps = [(0x30, 0, 0, 0), (0x54, 0, 0, 0xF0), (equal, 0, 1 + len(ipv4_words) + 1, 0x40)]
+    # The three steps above load the first byte, keep its high four bits, and skip to the IPv6 part unless they are 4. The
+    # IPv4 source is at byte 12. A match skips the remaining comparisons, a reject, the IPv6 part (a load and its
+    # comparisons), and the last reject.
     steps += [(load, 0, 0, 12)] + [
         (equal, len(ipv4_words) - 1 - i + 1 + 1 + len(ipv6_words) + 1, 0, word) for i, word in enumerate(ipv4_words)
     ]
     steps += [(ret, 0, 0, 0)]
+    # The IPv6 source is in bytes 8 to 23.
     steps += [(load, 0, 0, 20)] + [(equal, len(ipv6_words) - 1 - i + 1, 0, word) for i, word in enumerate(ipv6_words)]
     return [*steps, (ret, 0, 0, 0), (ret, 0, 0, DATAGRAM_BYTES)]

@@ -1,8 +1,11 @@
 """Blocks links on the bridge, with nft sets of (source, destination) addresses whose packets are counted and then dropped when forwarded.
 
-One transaction blocks all pairs at the same moment, and elements expire unless they are renewed. The forward hook is used because the
-output hook would make sendto() return EPERM, which no real network does. Every run's counting chain comes before any dropping chain, so
-that two runs that block the same pair both see its packets.
+One transaction blocks all pairs at the same moment. Each element of a set has a timeout, its lease: it expires unless the agent renews it,
+so a dead agent leaves no link blocked. The forward hook is used because the output hook would make sendto() return EPERM, which no real
+network does.
+
+The "seen" sets count packets and the "cut" sets drop them. Every run's counting chain comes before any dropping chain, so that two runs
+that block the same pair both see its packets.
 
 This needs nft and Linux's bridge family (CONFIG_NF_TABLES_BRIDGE) in the bridge's namespace. Each run has its own table and never touches
 another's.

@@ -3,8 +3,8 @@
 A fault names nodes, but a mechanism (nft, or else policy rules) takes the whole set of blocked address pairs at once. This module
 translates between the two. Several faults may block the same pair, which is unblocked when the last one ends.
 
-A cut is verified with probes, which should arrive before it and not after. The mechanism's counters restart at each lease renewal, so
-dropped packets are added up here.
+A cut is verified with probes, which should arrive before it and not after. An nft block has a lease: it expires unless it is renewed. The
+mechanism's counters restart at each renewal, so dropped packets are added up here.
 """
 
 from __future__ import annotations
@@ -84,6 +84,7 @@ class Cuts:
             self._install(also=any(pair in already for link in possible for pair in link.addresses))
         applied = time.monotonic_ns()
         base.update(self._totals)  # exclude what older faults had dropped, which the renewal has just counted
+        # Verify the cut: read the rules back, wait for other harnesses' forwarders to stop delivering, and probe again.
         installed_pairs = self._backend.installed(self._desired_pairs())
         still_delivered = self._others.wait_until_dropped(pair for link in possible for pair in link.addresses)
         paths = [path for link in possible for path in link.paths if (path.source, path.destination) not in theirs]
@@ -119,6 +120,7 @@ class Cuts:
         for link in cut.links:
             dropped = sum(self._totals.get(pair, 0) - cut.base.get(pair, 0) for pair in link.addresses)
             results.append({"src": link.source, "dst": link.destination, "dropped": max(0, dropped), **self._foreign_block_note(link)})
+        # Verify the recovery: probes must arrive again, unless something else explains their absence.
         unprovable = self._unprovable()
         paths = [path for link in cut.links for path in link.paths if (path.source, path.destination) not in unprovable]
         arrived = probe(paths, expect_arrival=True)
@@ -155,7 +157,7 @@ class Cuts:
                 self._known_closed.add(pair)
 
     def suspend(self, token: str, off: bool) -> None:
-        """Unblock a fault's links temporarily if `off` is true, or block them again."""
+        """Unblock a fault's links temporarily if `suspended` is true, or block them again."""
         (self._suspended.add if off else self._suspended.discard)(token)
         self._install()
 
@@ -191,6 +193,7 @@ class Cuts:
         if fresh.why_not or not fresh.addresses:
             return link
         gone = set(link.addresses) - set(fresh.addresses)
+        # A pair's count is its total minus its base. Lower the base of one new pair by what the old addresses had dropped.
         carried = sum(self._totals.get(pair, 0) - cut.base.get(pair, 0) for pair in gone)
         for pair in set(fresh.addresses) - set(link.addresses):
             cut.base[pair] = self._totals.get(pair, 0) - carried
@@ -220,6 +223,7 @@ class Cuts:
             return []  # without the table nothing is dropped
 
     def _build_link(self, source: str, destination: str, places: dict[str, Place]) -> Link:
+        """Return the link between two nodes, with its address pairs and probe paths, or with the reason why it cannot be blocked now."""
         ours, theirs = places[source], places[destination]
         networks = {network for network, _ in ours["addresses"]} & {network for network, _ in theirs["addresses"]}
         if isinstance(self._backend, BridgeTable):  # packets of a network without a bridge here (macvlan, overlay) do not pass our rules
@@ -238,6 +242,7 @@ class Cuts:
             self._netns.update({normalize_address(address): place["netns"] for _, address in place["addresses"]})
         mine = [(network, normalize_address(address)) for network, address in ours["addresses"]]
         others = [(network, normalize_address(address)) for network, address in theirs["addresses"]]
+        # Block every combination of addresses of one family, but probe only those on the same network.
         address_pairs = [(a, b, m == n and m in networks) for m, a in mine for n, b in others if (":" in a) == (":" in b)]
         paths = [
             ProbePath(a, b, ours["netns"], theirs["netns"]) for a, b, shared in address_pairs if shared and can_probe(a) and can_probe(b)
@@ -274,7 +279,8 @@ class Cuts:
     def _install(self, also: bool = False) -> None:
         """Install the current set of blocked pairs, after adding the mechanism's counters to the totals.
 
-        If pairs are only added, the existing ones are left alone, unless `refresh_all` asks to renew their leases and counters too.
+        If pairs are only being added to the bridge's table, the existing ones are left alone. Pass `also=True` to renew their leases and
+        collect their counters as well.
         """
         wanted = self._desired_pairs()
         self._others.announce_blocked(wanted)
@@ -297,6 +303,8 @@ class Cuts:
         sources: dict[str, set[str]] = {}
         for source, destination in wanted:
             sources.setdefault(self._netns.get(destination, ""), set()).add(source)
+        # The ledger must cover every rule that may exist. So record the old and the new sources before the change, and drop
+        # the old ones only after it.
         for netns, new in sources.items():
             if not new <= known.get(netns, set()):
                 self._ledger.record_change(BLACKHOLE, netns, sorted(new | known.get(netns, set())))
@@ -308,6 +316,7 @@ class Cuts:
                 self._ledger.record_change(BLACKHOLE, netns, sorted(sources[netns]))
 
     def _accumulate_counts(self) -> None:
+        """Add the mechanism's counters to the totals, less our own probes. Call this before the counters are reset."""
         for pair, packets in self._backend.counts().items():
             own = self._probes.get(pair, 0)
             self._totals[pair] = self._totals.get(pair, 0) + max(0, packets - own)
@@ -321,6 +330,11 @@ class Cuts:
         after: set[ProbePath],
         still_delivered: dict[AddressPair, str],
     ) -> dict[str, Any]:
+        """Return the evidence for one link.
+
+        Its "proof" is "probe" if all its paths were open before the fault, so that the missing probes mean something. Otherwise it is
+        "rule": we know only that the block was installed.
+        """
         pair: dict[str, Any] = {"src": link.source, "dst": link.destination}
         if link.waits:
             return {**pair, "in_place": False, "waits": link.waits}

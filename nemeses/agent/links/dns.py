@@ -3,8 +3,9 @@
 Many systems resolve a peer's name for each connection, and few expect that to fail. Answers are dropped rather than queries, because an
 output rule would make sendto() fail, which no name server does.
 
-The node's network namespace gets an nft table with one expiring element, port 53. Docker's resolver sits behind a translation of port 53,
-and its answers appear to come from that port too.
+The node's network namespace gets an nft table that drops packets from port 53. The port is an element of a set, and has a lease: it expires
+unless the agent renews it. Docker's resolver listens on another port, but address translation makes its answers appear to come from port 53
+too.
 """
 
 from __future__ import annotations
@@ -74,23 +75,25 @@ def mechanism() -> dict[str, Any]:
 
 
 class _Blocked(NamedTuple):
+    """A node whose DNS answers are being dropped."""
+
     netns: str
     answered: bool  # whether its name server answered before
     base: int  # dropped answers to our own queries, which are not counted
 
 
 class Dns:
-    """Manages the DNS_PORT faults of one run."""
+    """Manages the DNS faults of one run."""
 
     def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
-        self._faults: dict[str, tuple[set[str], float]] = {}
+        self._faults: dict[str, tuple[set[str], float]] = {}  # fault id -> (its nodes, its start time)
         self._blocked: dict[str, _Blocked] = {}
         self._places: dict[str, dict[str, Any]] = {}
         self.own_host = False  # the node is an ssh host, so its namespace is ours ("")
 
     def block(self, token: str, places: dict[str, dict[str, Any]]) -> dict[str, Any]:
-        """Drop DNS_PORT answers to these nodes, and return the evidence (see `plane.py`)."""
+        """Drop DNS answers to these nodes, and return the evidence (see `plane.py`)."""
         start = time.monotonic()
         self._faults[token] = (set(places), start)
         results, reasons = {}, []
@@ -103,7 +106,10 @@ class Dns:
         return {**evidence, **({"why": "; ".join(reasons)} if reasons else {})}
 
     def _block(self, node: str, place: dict[str, Any]) -> tuple[str, str]:
-        """Drop DNS_PORT answers to one node. Return (the reason for a failure or "", the kind of proof)."""
+        """Drop DNS answers to one node. Return (the reason for a failure or "", the kind of proof).
+
+        The proof is "probe" if the name server answered before, so that its silence means something. Otherwise it is "rule".
+        """
         netns = place["netns"]
         if not netns and not self.own_host:
             return f"{node} has no network namespace now", "none"
@@ -122,6 +128,7 @@ class Dns:
             except NftError as error:
                 return f"{node}: {error}", "none"
             known = self._blocked[node] = _Blocked(netns, answered, 0)
+        # Verify with a query of our own, and keep its dropped answers out of the node's count.
         before = self._count_dropped(netns)
         silent = bool(others) or not _can_resolve(place, SILENCE_S)
         self._blocked[node] = known._replace(base=known.base + self._count_dropped(netns) - before)
@@ -244,4 +251,5 @@ def _build_query(query_id: bytes, addresses: list[str]) -> bytes:
     own = next((address for address in addresses if ":" not in address), "127.0.0.1")
     labels = ipaddress.ip_address(own).reverse_pointer.split(".")
     name = b"".join(bytes((len(label),)) + label.encode() for label in labels) + b"\0"
+    # The header asks for recursion (0x0100) and has one question, of type PTR (12) and class IN (1).
     return query_id + struct.pack(">HHHHH", 0x0100, 1, 0, 0, 0) + name + struct.pack(">HH", 12, 1)

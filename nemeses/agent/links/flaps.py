@@ -20,7 +20,11 @@ MIN_PHASE_S = 0.05
 
 
 class _Flap:
-    """The current phase of one flapping fault, and its statistics."""
+    """The current phase of one flapping fault, and its statistics.
+
+    `down` is the current phase, which began at `since` and ends at `due`. `downs` and `ups` count the phases, `down_for_s` sums the
+    finished down phases, and `late_ms` is the longest delay of a toggle.
+    """
 
     def __init__(self, down_s: float, up_s: float, now: float) -> None:
         self.down_s, self.up_s = down_s, up_s
@@ -67,6 +71,7 @@ class Flaps:
             if not flap.down:
                 flap.down_for_s += now - flap.since
             flap.since = now
+            # Count from the planned time, so that delays do not accumulate.
             flap.due = max(flap.due + (flap.down_s if flap.down else flap.up_s), now)
             if not flap.down and flap.came_up is None:
                 paths = self._cuts.paths(token)

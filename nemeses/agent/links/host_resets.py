@@ -53,7 +53,7 @@ class HostResetExchange(ResetExchange):
 
 
 class HostResets:
-    """This host's commands for connection resets. `keep` lists the harness's ssh connections."""
+    """This host's commands for connection resets. `protected` lists the harness's ssh connections."""
 
     def __init__(self, keep: Sequence[Any]) -> None:
         self._protected = keep

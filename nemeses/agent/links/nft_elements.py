@@ -31,15 +31,18 @@ SETS = (("cut4", "seen4", socket.AF_INET, 4), ("cut6", "seen6", socket.AF_INET6,
 
 
 def _encode_attribute(kind: int, data: bytes) -> bytes:
+    """Encode a netlink attribute: its length, its type and the data, padded to a multiple of four bytes."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
 def _message(kind: int, flags: int, number: int, family: int, resource: int, body: bytes = b"") -> bytes:
+    """Encode an nfnetlink message: the 16-byte netlink header, a struct nfgenmsg (family, version, resource id), and the body."""
     data = struct.pack(">BBH", family, 0, resource) + body
     return struct.pack("=IHHII", 16 + len(data), kind, flags, number, 0) + data
 
 
 def _parse_attributes(data: bytes) -> dict[int, bytes]:
+    """Parse netlink attributes into a dict by type. The two flag bits of the type are dropped."""
     found = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
@@ -79,11 +82,15 @@ def _messages(netlink: socket.socket) -> Iterable[tuple[int, bytes]]:
 def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush: bool) -> None:
     """Add pairs to the table's sets in one transaction, after emptying them if `flush` is true. Raise OSError on failure."""
     wanted = list(pairs)
+    # The batch is BEGIN, then for each address family the deletions and the additions, then END. A message's type is the
+    # subsystem in the high byte and the command in the low one.
     parts = [_message(BEGIN, REQUEST, 0, 0, NFTABLES)]
     for *names, family, _ in SETS:
         for name in names if flush else ():
             parts.append(_message(NFTABLES << 8 | DELETE_ELEMENT, REQUEST | ACK, len(parts), BRIDGE, 0, _set_attributes(table, name)))
         family_pairs = [pair for pair in wanted if (":" in pair[0]) == (family == socket.AF_INET6)]
+        # Each element (NFTA_LIST_ELEM, 1) has a key (holding NFTA_DATA_VALUE, 1) and a timeout in milliseconds. The drop
+        # set and the count set get the same elements.
         elements = b""
         for pair in sorted(family_pairs):
             key = b"".join(socket.inet_pton(family, address) for address in pair)
@@ -94,6 +101,7 @@ def add_elements(table: str, pairs: Iterable[AddressPair], lease_s: float, flush
         for name in names if elements else ():
             body = _set_attributes(table, name) + _encode_attribute(ELEMENTS | NESTED, elements)
             parts.append(_message(NFTABLES << 8 | NEW_ELEMENT, REQUEST | ACK | CREATE, len(parts), BRIDGE, 0, body))
+    # Every message but BEGIN has asked for an acknowledgement.
     pending_acks = len(parts) - 1
     if not pending_acks:
         return
@@ -122,6 +130,7 @@ def read_counts(table: str) -> dict[AddressPair, int]:
                 if kind == ERROR:
                     code = -struct.unpack_from("=i", body)[0]
                     raise OSError(code, f"nf_tables: {os.strerror(code)}")
+                # The attributes begin after the 4-byte nfgenmsg.
                 for element in _payloads(_parse_attributes(body[4:]).get(ELEMENTS, b"")):
                     parts = _parse_attributes(element)
                     key = _parse_attributes(parts[KEY])[1]
@@ -131,6 +140,9 @@ def read_counts(table: str) -> dict[AddressPair, int]:
 
 
 def _packet_count(element: dict[int, bytes]) -> int:
+    """Return the packets counted for a set element, given its attributes, or 0 if it has no counter."""
+    # Linux sends either one expression or a list. Each has a name (1) and data (2), and a counter's data has the bytes
+    # (1) and the packets (2).
     expressions = [element[EXPRESSION]] if EXPRESSION in element else list(_payloads(element.get(EXPRESSIONS, b"")))
     for expression in expressions:
         parts = _parse_attributes(expression)

@@ -1,8 +1,11 @@
 """Coordinates with other harnesses about which links are blocked or degraded.
 
-A probe on a link that someone else has blocked proves nothing. Another harness's forwarder may deliver packets past our block, and two
-forwarders on one link would deliver each packet twice. So each agent announces its pairs in the shared record before changing them, and
-also announces which of the others' blocks its forwarder honours.
+A probe on a link that someone else has blocked proves nothing. A harness may degrade links with a forwarder (`forwarder.py`), a process
+that resends the packets itself. Another harness's forwarder may deliver packets past our block, and two forwarders on one link would
+deliver each packet twice.
+
+So each agent announces its address pairs in the shared record (`claims.py`) before changing them. It also announces which of the others'
+blocks its forwarder honours.
 """
 
 from __future__ import annotations
@@ -42,7 +45,7 @@ class OtherHarnesses:
         return {(source, destination): run for run, pairs in self._claims.announced(what).items() for source, destination in pairs}
 
     def runs_affecting(self, pairs: Iterable[AddressPair], *what: str) -> list[str]:
-        """Return the runs that have announced any of these pairs under one of the topics `what`."""
+        """Return the runs that have announced any of these pairs under one of the topics."""
         found = [self._runs_by_pair(each) for each in what]
         return sorted({by[pair] for pair in pairs for by in found if pair in by})
 
@@ -56,7 +59,7 @@ class OtherHarnesses:
     def announce_degraded(self, pairs: Iterable[AddressPair], alone: Iterable[AddressPair] = ()) -> str:
         """Announce the full set of pairs that we degrade, and return "".
 
-        If other runs degrade one of the pairs in `alone`, announce nothing and return their ids instead.
+        If other runs degrade one of the pairs in `exclusive`, announce nothing and return their ids instead.
         """
         wanted = set(alone)
 

@@ -94,6 +94,7 @@ class InetTable:
                 inner = element["elem"]
                 packets[normalize_address(inner["val"])] = inner.get("counter", {}).get("packets", 0)
         installed_pairs = [pair for pair in self._pairs if pair[0] in packets]
+        # `pop` gives a source's count to its first pair only, so that no packet is counted twice.
         return {pair: packets.pop(pair[0], 0) for pair in installed_pairs}
 
     def installed(self, pairs: set[AddressPair]) -> set[AddressPair]:

@@ -4,7 +4,13 @@ A blocked link stalls TCP, while a reset breaks it, so different code runs. We s
 resets idle connections too, acts at once, and leaves nothing to undo.
 
 An RST is accepted only with the right sequence number. To learn it, we use RFC 5961: an established connection answers a SYN with an
-acknowledgement of the number that it expects next. Frames are read and injected on our ends of the nodes' veth pairs.
+acknowledgement of the number that it expects next. To reset A's end of a connection with B:
+
+    we, posing as B -> A    SYN
+    A -> B                  ACK 5000, which we read on the way
+    we, posing as B -> A    RST with the sequence number 5000
+
+Frames are read and injected on the nodes' ports, which are our ends of their veth pairs (`ports.py`).
 """
 
 from __future__ import annotations
@@ -72,7 +78,9 @@ def _parse_endpoint(text: str) -> tuple[str, int]:
 def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, number: int, acknowledged: int = 0) -> bytes:
     """Build a frame with an empty TCP segment from source.own to source.peer. `macs` is (source MAC, destination MAC)."""
     own, peer = pack_address(source.own), pack_address(source.peer)
+    # The TCP header up to its checksum. Its length is 5 words (20 bytes), and the window is 0.
     head = struct.pack(">HHIIBBH", source.own_port, source.peer_port, number, acknowledged, 5 << 4, flags, 0)
+    # The IP header, and the pseudo-header that the TCP checksum covers. 6 is the protocol TCP, and 64 the hop limit.
     if len(own) == 16:
         pseudo = own + peer + struct.pack(">II", 20, 6)
         network, kind = struct.pack(">IHBB", 6 << 28, 20, 6, 64) + own + peer, b"\x86\xdd"
@@ -80,7 +88,7 @@ def build_segment(source: TcpConnection, macs: tuple[bytes, bytes], flags: int, 
         pseudo = own + peer + struct.pack(">BBH", 0, 6, 20)
         network, kind = struct.pack(">BBHHHBBH", 0x45, 0, 40, 0, 0x4000, 64, 6, 0) + own + peer, b"\x08\x00"
         network = network[:10] + checksum(network).to_bytes(2, "big") + network[12:]
-    tail = struct.pack(">HH", 0, 0)
+    tail = struct.pack(">HH", 0, 0)  # the checksum and the urgent pointer, as zeros while the checksum is computed
     head += (checksum(pseudo + head + tail) or 0xFFFF).to_bytes(2, "big") + b"\0\0"
     return EMPTY_VNET_HEADER + macs[1] + macs[0] + kind + network + head
 
@@ -98,6 +106,8 @@ def parse_segment(data: bytes) -> _Segment | None:
     """Parse the TCP segment in a frame that begins with its packet socket header. Return None if there is none."""
     frame = data[len(EMPTY_VNET_HEADER) :]
     source, destination = frame_addresses(frame)
+    # TCP follows the IP header, which has 40 bytes in IPv6. In IPv4, the low four bits of its first byte give its length
+    # in words.
     start = ETHERNET_HEADER_SIZE + (40 if len(source) == 16 else (frame[ETHERNET_HEADER_SIZE] & 15) * 4 if source else 0)
     if not source or len(frame) < start + 20:
         return None
@@ -109,8 +119,8 @@ def parse_segment(data: bytes) -> _Segment | None:
 class Resets:
     """Resets existing connections. It keeps no state, so there is nothing to undo.
 
-    `degraded` lists the address pairs on which a new connection may be slow or fail. `cutting` returns the other runs that block any of the
-    given pairs.
+    `degraded` lists the address pairs on which a new connection may be slow or fail. `blocking_runs` returns the other runs that block any
+    of the given pairs.
     """
 
     def __init__(
@@ -133,6 +143,7 @@ class Resets:
                 break
             ResetExchange(left, known).run()
             after = self._wait_for_close(before, places, ports)
+        # A pair is verified if its old connections are gone and a new one can be made.
         results = []
         for (a, b), found in sorted(before.items()):
             left = after[a, b]
@@ -201,7 +212,10 @@ class Resets:
 
 
 class ResetExchange:
-    """Queries each end of the connections for its next sequence number, and sends it an RST with that number."""
+    """Queries each end of the connections for its next sequence number, and sends it an RST with that number.
+
+    An end is a TcpConnection as seen from the side that is to be reset. `ports` maps each address to the port that leads to it.
+    """
 
     def __init__(self, wanted: Iterable[TcpConnection], ports: dict[str, Port]) -> None:
         self.ends = {each for connection in wanted for each in (connection, connection.flipped)}
@@ -209,6 +223,7 @@ class ResetExchange:
         self.ports = ports
 
     def run(self) -> None:
+        """Send a SYN to each end that has not answered yet, for up to ROUNDS rounds, and answer the replies with RSTs."""
         if not self.ends:
             return
         numbers = {self.ports[end.own].number for end in self.ends}

@@ -30,12 +30,16 @@ def checksum(data: bytes) -> int:
 
 def to_wire_frames(data: bytes) -> list[bytes]:
     """Split a packet socket's (header, frame) into network frames with checksums. Unknown segmentation types are returned unchanged."""
+    # The fields are flags, gso_type, hdr_len, gso_size, csum_start and csum_offset. The top bit of the type is an ECN
+    # flag.
     flags, kind, _, size, start, offset = struct.unpack_from("=BBHHHH", data)
     frame, kind = data[VNET_HEADER_SIZE:], kind & 0x7F
     if kind in (TCP4, TCP6, UDP) and flags & NEEDS_CHECKSUM and size:
         return [EMPTY_HEADER + part for part in _segments(frame, kind, size, start)]
     if kind:
         return [data]
+    # One frame that only lacks its checksum. Linux has put the sum of the pseudo-header into the checksum field, so
+    # summing the transport part covers everything.
     if flags & NEEDS_CHECKSUM:
         at = start + offset
         value = checksum(frame[start:]) or 0xFFFF  # for UDP 0 would mean "none"; for TCP both are the same number
@@ -44,6 +48,11 @@ def to_wire_frames(data: bytes) -> list[bytes]:
 
 
 def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
+    """Split an oversized TCP or UDP frame into frames with at most `segment_size` bytes of payload, each with its own headers.
+
+    `transport_start` is the offset of the TCP or UDP header.
+    """
+    # A TCP header gives its length in words, in the high four bits of byte 12.
     length = 8 if kind == UDP else (frame[start + 12] >> 4) * 4
     network, transport, payload = frame[:start], frame[start : start + length], frame[start + length :]
     parts = []
@@ -51,9 +60,12 @@ def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
         piece = payload[at : at + size]
         header = bytearray(transport)
         if kind == UDP:
+            # Set the datagram's length, and zero its checksum.
             header[4:6] = (8 + len(piece)).to_bytes(2, "big")
             header[6:8] = b"\0\0"
         else:
+            # Advance the sequence number. FIN and PSH belong on the last segment only, and CWR on the first. Zero the
+            # checksum.
             header[4:8] = ((int.from_bytes(header[4:8], "big") + at) & 0xFFFFFFFF).to_bytes(4, "big")
             if at + size < len(payload):
                 header[13] &= ~FIN_PSH & 0xFF
@@ -69,11 +81,13 @@ def _segments(frame: bytes, kind: int, size: int, start: int) -> list[bytes]:
 
 
 def _network_headers(network: bytes, number: int, length: int) -> bytes:
-    """Return the Ethernet and IP headers for the segment with this number, which carries `length` bytes."""
+    """Return the Ethernet and IP headers for the segment with this index, whose TCP or UDP part has `length` bytes."""
     headers = bytearray(network)
+    # Offsets count from the start of the frame. IPv6 needs only its payload length.
     if headers[ETHERNET_HEADER_SIZE] >> 4 == 6:
         headers[18:20] = (len(headers) - ETHERNET_HEADER_SIZE - 40 + length).to_bytes(2, "big")
         return bytes(headers)
+    # IPv4 needs its total length, a new identification for each segment, and the header checksum.
     headers[16:18] = (len(headers) - ETHERNET_HEADER_SIZE + length).to_bytes(2, "big")
     headers[18:20] = ((int.from_bytes(headers[18:20], "big") + number) & 0xFFFF).to_bytes(2, "big")
     headers[24:26] = b"\0\0"

@@ -50,12 +50,18 @@ def destination_filter(destinations: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts frames to these addresses. IPv6 is matched by the last four bytes only."""
     ipv4_words, ipv6_words = ([word[-4:] for word in destinations if len(word) == size] for size in (4, 16))
     load_half, load, equal, ret = 0x28, 0x20, 0x15, 0x06
+    # Load the EtherType (byte 12). For IPv4, load the destination (byte 30); otherwise skip to the IPv6 test.
     steps = [(load_half, 0, 0, 12), (equal, 0, len(ipv4_words) + 2, IP4), (load, 0, 0, 30)]
     steps += [
-        (equal, len(ipv4_words) - 1 - i + 1 + 2 + len(ipv6_words) + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv4_words)
+        # A match jumps to the last step, which accepts. It skips the remaining comparisons, a reject, the two steps that
+        # begin the IPv6 part, its comparisons, and the last reject.
+        (equal, len(ipv4_words) - 1 - i + 1 + 2 + len(ipv6_words) + 1, 0, int.from_bytes(word, "big"))
+        for i, word in enumerate(ipv4_words)
     ]
+    # Reject IPv4 without a match. For IPv6, load the last word of the destination (byte 50).
     steps += [(ret, 0, 0, 0), (equal, 0, len(ipv6_words) + 1, IP6), (load, 0, 0, 50)]
     steps += [(equal, len(ipv6_words) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv6_words)]
+    # The value returned is the number of bytes to keep: none, or the whole frame.
     steps += [(ret, 0, 0, 0), (ret, 0, 0, 0xFFFFFFFF)]
     return b"".join(struct.pack("HBBI", *step) for step in steps)
 
@@ -64,6 +70,8 @@ def tcp_source_filter(sources: list[bytes]) -> bytes:
     """Return a classic BPF program that accepts TCP from these addresses. IPv6 is matched by the last four bytes only."""
     ipv4_words, ipv6_words = ([word[-4:] for word in sources if len(word) == size] for size in (4, 16))
     load_half, load_byte, load, equal, ret = 0x28, 0x30, 0x20, 0x15, 0x06
+    # The layout is that of `destination_filter`, with a test for TCP (protocol 6) added. For IPv4, the protocol is at
+    # byte 23 and the source at byte 26.
     steps = [
         (load_half, 0, 0, 12),
         (equal, 0, len(ipv4_words) + 4, IP4),
@@ -77,9 +85,9 @@ def tcp_source_filter(sources: list[bytes]) -> bytes:
     steps += [
         (ret, 0, 0, 0),
         (equal, 0, len(ipv6_words) + 3, IP6),
-        (load_byte, 0, 0, 20),
+        (load_byte, 0, 0, 20),  # IPv6's next header
         (equal, 0, len(ipv6_words) + 1, 6),
-        (load, 0, 0, 34),
+        (load, 0, 0, 34),  # the last word of the IPv6 source
     ]
     steps += [(equal, len(ipv6_words) - 1 - i + 1, 0, int.from_bytes(word, "big")) for i, word in enumerate(ipv6_words)]
     steps += [(ret, 0, 0, 0), (ret, 0, 0, 0xFFFFFFFF)]
@@ -89,4 +97,5 @@ def tcp_source_filter(sources: list[bytes]) -> bytes:
 def attach_filter(made: socket.socket, program: bytes) -> None:
     """Attach a BPF program, so that the socket receives only the frames that it accepts."""
     buffer = ctypes.create_string_buffer(program, len(program))
+    # struct sock_fprog: the number of 8-byte steps, and a pointer to them.
     made.setsockopt(socket.SOL_SOCKET, ATTACH_FILTER, struct.pack("HxxxxxxP", len(program) // 8, ctypes.addressof(buffer)))

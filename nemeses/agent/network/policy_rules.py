@@ -36,6 +36,7 @@ class Rule(NamedTuple):
 def list_rules() -> list[Rule]:
     """Return the IP rules of the current network namespace. Raise OSError on failure."""
     found = []
+    # The header is a struct fib_rule_hdr, with the family in byte 0, the table in byte 4 and the action in byte 7.
     for header, attrs in netlink_dump(GETRULE, bytes(12)):
         if header[0] in (socket.AF_INET, socket.AF_INET6):
             source = normalize_address(socket.inet_ntop(header[0], attrs[SOURCE])) if SOURCE in attrs else ""
@@ -69,6 +70,7 @@ class Rules:
         self, kind: int, flags: int, family: int, priority: int, action: int, source: str | None, table: int, tolerated_errno: int
     ) -> None:
         address = socket.inet_pton(family, source) if source else b""
+        # A struct fib_rule_hdr, whose third byte is the source's prefix length. Attributes follow as (length, type, value).
         body = struct.pack("=BBBBBBBBI", family, 0, len(address) * 8, 0, table, 0, 0, action, 0)
         body += struct.pack("=HHI", 8, PRIORITY, priority)
         if address:
@@ -76,6 +78,7 @@ class Rules:
         self._sequence += 1
         self._socket.send(struct.pack("=IHHII", 16 + len(body), kind, flags, self._sequence, 0) + body)
         answer = self._socket.recv(8192)
+        # The reply's 16-byte header is followed by 0 or a negated error number.
         (code,) = struct.unpack_from("=i", answer, 16)
         if code and -code != tolerated_errno:
             raise OSError(-code, os.strerror(-code))

@@ -39,7 +39,10 @@ class Interface(NamedTuple):
 
 
 def netlink_dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]]:
-    """Send a netlink dump request with the header `asked`, and return (header, attributes) for each object. Raise OSError on failure."""
+    """Send a netlink dump request, and return (header, attributes) for each object. Raise OSError on failure.
+
+    `request_header` is the fixed struct of this message type, such as ifinfomsg. Each object in the reply begins with the same struct.
+    """
     header = len(asked)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
         netlink.settimeout(2.0)
@@ -47,6 +50,8 @@ def netlink_dump(kind: int, asked: bytes) -> list[tuple[bytes, dict[int, bytes]]
         found: list[tuple[bytes, dict[int, bytes]]] = []
         while True:
             data = netlink.recv(MAX_REPLY_BYTES)
+            # One datagram holds several messages. Each begins with a 16-byte header, and is padded to a multiple of four
+            # bytes.
             while len(data) >= 16:
                 length, message_type = struct.unpack_from("=IH", data)
                 if message_type == DONE:
@@ -64,6 +69,7 @@ def parse_attributes(data: bytes) -> dict[int, bytes]:
     found = {}
     while len(data) >= 4:
         length, kind = struct.unpack_from("=HH", data)
+        # The length includes the 4-byte header but not the padding. The top two bits of the type are flags.
         found[kind & 0x3FFF] = data[4:length]
         data = data[(max(length, 4) + 3) & ~3 :]
     return found
@@ -101,6 +107,7 @@ def ports_of(netns: str) -> dict[str, Port]:
         (index,) = struct.unpack_from("=I", fixed, 4)
         address, node_end = _address(attrs), inner.get(index)
         our_end = outer.get(node_end.peer) if node_end is not None else None
+        # Interface indexes are unique only within a namespace, so require that the two ends name each other.
         if address and node_end is not None and our_end is not None and our_end.peer == index and node_end.peer != index:
             found[address] = Port(our_end.name, node_end.peer, node_end.mac)
     return found

@@ -18,7 +18,10 @@ LOCAL, ETHERNET = 2, 1  # RTN_LOCAL; ARPHRD_ETHER
 
 
 class Route(NamedTuple):
-    """The interface through which an address is reached. `own` says that the address belongs to this host."""
+    """The interface through which an address is reached: its name, its index (`number`), and whether it carries Ethernet frames.
+
+    `own` says that the address belongs to this host.
+    """
 
     name: str
     number: int
@@ -31,6 +34,7 @@ def route_to(address: str, source: str = "") -> Route:
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     address_attributes = [(DESTINATION, address), *([(SOURCE, source)] if source else [])]
     bits = 128 if family == socket.AF_INET6 else 32
+    # A struct rtmsg with the prefix lengths of the destination and the source, followed by those addresses as attributes.
     body = struct.pack("=BBBBBBBBI", family, bits, bits if source else 0, 0, 0, 0, 0, 0, 0)
     for kind, each in address_attributes:
         raw = socket.inet_pton(family, each)
@@ -43,6 +47,8 @@ def route_to(address: str, source: str = "") -> Route:
     if message_type == ERROR:
         code = -struct.unpack_from("=i", answer, 16)[0]
         raise OSError(code, f"no route to {address}: {os.strerror(code)}")
+    # The reply is a 16-byte netlink header, which begins with the total length; a 12-byte rtmsg, with the route's type in
+    # byte 7; and the attributes.
     kind, found = answer[16 + 7], parse_attributes(answer[28 : struct.unpack_from("=I", answer)[0]])
     (number,) = struct.unpack("=I", found[OUT])
     name, ethernet = _interface(number)
@@ -52,7 +58,7 @@ def route_to(address: str, source: str = "") -> Route:
 def _interface(number: int) -> tuple[str, bool]:
     """Return an interface's name, and whether it is Ethernet."""
     for fixed, attrs in netlink_dump(GET_LINK, bytes(16)):
-        kind, index = struct.unpack_from("=Hi", fixed, 2)
+        kind, index = struct.unpack_from("=Hi", fixed, 2)  # ifi_type and ifi_index of struct ifinfomsg
         if index == number:
             return attrs[IFLA_NAME].rstrip(b"\0").decode(), kind == ETHERNET
     raise OSError(f"interface {number} is gone")

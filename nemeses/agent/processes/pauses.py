@@ -1,8 +1,11 @@
 """Pauses nodes: their processes are stopped, and continued when the last pause of any harness has ended.
 
-Long pauses are what leases and leaders handle worst. Each process gets its own SIGSTOP, because Docker's freezer has no lease, and a
-process group misses children that have left it. A process that forks while being stopped leaves a running child, so the search is repeated
-until none runs. The record of claims tells who else keeps a process stopped, and whether it was stopped before any harness came.
+Long pauses are what a database's leases and leaders handle worst. Each process gets its own SIGSTOP. Docker's freezer would not end by
+itself if the harness died, and a signal to a process group misses children that have left it. A process that forks while being stopped
+leaves a running child, so the search is repeated until none runs.
+
+Each stop is a claim in the record that all harnesses share (`claims.py`). The record tells who else keeps a process stopped, and whether it
+was stopped before any harness came.
 """
 
 from __future__ import annotations
@@ -45,7 +48,7 @@ class StoppedState(ProcessValue):
         return True
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """Return whether the owner had stopped the process. A stop by our own CPU throttle (`duty_cycle.py`) does not count."""
+        """Return whether the process was stopped before the fault. A stop by a CPU throttle (`duty_cycle.py`) does not count."""
         return now and f"turns {where}" not in entries
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
@@ -150,6 +153,7 @@ class Pauses:
         """Release our claims on these processes. Return (failures, node -> why it is still stopped)."""
         by_key = {process_key(process): (node, process) for node, processes in nodes.items() for process in processes}
         ended = self._claims.release("stop", by_key)
+        # Releasing the last claim sends SIGCONT. Wait until those processes really run.
         resumed = {where: by_key[where][1] for where, each in ended.items() if each.value is False and not each.why}
         deadline = time.monotonic() + scale_timeout(CONTINUE_TIMEOUT_S)
         while (

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 PF_EXITING = 0x4  # include/linux/sched.h
 CGROUP_PREFIX = "splitbrain_"  # prefix of our control groups' names
-MOVED = frozenset({CGROUP_PREFIX})
+MOVED = frozenset({CGROUP_PREFIX})  # stands for the groups of a process that one of our limits has moved
 
 
 class Process(NamedTuple):
@@ -37,11 +37,12 @@ class Process(NamedTuple):
                 pending = [int(line.split()[1], 16) for line in file if line.startswith(("SigPnd:", "ShdPnd:"))]
         except (FileNotFoundError, ProcessLookupError):
             return False
+        # In a mask of pending signals, signal n is bit n - 1.
         return bool(found.flags & PF_EXITING) or any(mask >> signal.SIGKILL - 1 & 1 for mask in pending)
 
 
 class Stat(NamedTuple):
-    """The fields of /proc/PID/stat that we need."""
+    """The fields of /proc/PID/stat that we need. `parent` is a pid, and `started` the start time in clock ticks since boot."""
 
     state: str
     parent: int
@@ -54,6 +55,8 @@ def read_stat(pid: int, tid: int | None = None) -> Stat | None:
     path = f"/proc/{pid}/stat" if tid is None else f"/proc/{pid}/task/{tid}/stat"
     try:
         with open(path, "rb") as file:
+            # The command name, in parentheses, may itself contain spaces and parentheses. So count the fields from the last
+            # ")".
             fields = file.read().rpartition(b")")[2].split()
     except (FileNotFoundError, ProcessLookupError):
         return None

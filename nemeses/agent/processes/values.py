@@ -1,5 +1,8 @@
 """The base class for claimable values of a single process, which handles their inheritance by children.
 
+A claimable value is one that harnesses change through `claims.py`. Its entry there has the original ("was") and the values that harnesses
+have set ("ours").
+
 A child inherits its parent's current values, including a limit or clock that we have set. The child's original is then its parent's
 original, and must be restored too, even if no harness ever noticed the child. If the parent has exited, any claimed process with the same
 value stands in for it.

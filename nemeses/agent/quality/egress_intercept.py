@@ -1,11 +1,13 @@
-"""Intercepts outgoing packets on an ssh host, by redirecting those for a peer to a sink interface where the forwarder reads them.
+"""Intercepts outgoing packets on an ssh host, by redirecting those for a peer to a sink interface.
 
-A redirected packet counts as sent, unlike a dropped one, so the sender's TCP is not told about losses. The host's own queues and its other
-traffic are unaffected. This uses nft's egress hook (Linux 5.16) with expiring elements if possible, and otherwise tc filters that are
-recorded in the ledger.
+The sink discards the packets, but our forwarder (`forwarder.py`) reads them there and sends degraded copies. A redirected packet counts as
+sent, unlike a dropped one, so the sender's TCP is not told about losses. The host's own queues and its other traffic are unaffected.
 
-Never redirected are the harness's ssh connections (of all hosts, in both directions), neighbour discovery, and packets with the mark
-`BYPASS_MARK`: the forwarder's own frames, and baseline probes.
+If possible, this uses nft's egress hook (Linux 5.16), with set elements that have a lease: they expire unless they are renewed. Otherwise
+it uses tc filters, which are recorded in the ledger.
+
+Some packets are never redirected: the harness's ssh connections (of all hosts, in both directions), neighbour discovery, and packets with
+the mark `BYPASS_MARK`. Those are the forwarder's own frames, and the probes that must not be degraded.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from .tc_intercept import TcInterceptor, add_redirect_filter, attribute, make_si
 TRIAL_PAIR = ("192.0.2.1", "192.0.2.2")  # reserved for documentation, so intercepting them affects nobody
 LOOPBACK = Port("lo", 1, b"")
 BPF_LD_WORD, BPF_LD_BYTE, BPF_LD_HEADER_LENGTH, BPF_LD_WORD_INDEXED, BPF_JEQ, BPF_RET = 0x20, 0x30, 0xB1, 0x40, 0x15, 0x06  # classic BPF
-SKB_MARK = 0x100000000 - 0x1000 + 20
+SKB_MARK = 0x100000000 - 0x1000 + 20  # SKF_AD_OFF + SKF_AD_MARK: loading from this offset gives the packet's mark
 BPF_ACTIONS, BPF_LENGTH, BPF_PROGRAM = 1, 4, 5
 SETS = """table netdev {name} {{
   set keep4 {{ type ipv4_addr . inet_service . ipv4_addr . inet_service; }}
@@ -138,12 +140,15 @@ class TcEgressInterceptor(TcInterceptor):
 
 
 def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int, str, int]]) -> bytes:
-    """Return a classic BPF program that matches packets from `source` to `destination`, except those of the connections in `keep`."""
+    """Return a classic BPF program that matches packets from `source` to `destination`, except those of the protected connections."""
     is_ipv6 = len(source) == 16
     ends = [((pack_address(a), m), (pack_address(b), n)) for a, m, b, n in keep]
+    # For each protected connection in this direction, the first word of its TCP header: source port, then destination
+    # port.
     ports = [m << 16 | n for one, other in ends for (a, m), (b, n) in ((one, other), (other, one)) if (a, b) == (source, destination)]
-    # (opcode, label if true, if false, operand)
+    # A step is (opcode, label to jump to if true, label if false, operand); "" means the next step. First exclude marked packets.
     steps: list[tuple[int, str, str, int]] = [(BPF_LD_WORD, "", "", SKB_MARK), (BPF_JEQ, "no", "", BYPASS_MARK)]
+    # Compare both addresses word by word. Offsets count from the start of the Ethernet frame.
     for at, address in ((22 if is_ipv6 else 26, source), (38 if is_ipv6 else 30, destination)):
         for i in range(0, len(address), 4):
             steps += [(BPF_LD_WORD, "", "", at + i), (BPF_JEQ, "", "no", int.from_bytes(address[i : i + 4], "big"))]
@@ -155,12 +160,14 @@ def pair_filter(source: bytes, destination: bytes, keep: Iterable[tuple[str, int
             (BPF_JEQ, "no", "", 135),
             (BPF_JEQ, "no", "yes", 136),
         ]
+    # Anything but TCP (protocol 6) matches. For TCP, load the ports, which in IPv4 follow a header of variable length.
     tcp = len(steps)
     steps += [(BPF_LD_BYTE, "", "", 20 if is_ipv6 else 23), (BPF_JEQ, "", "yes", 6)]
     steps += [(BPF_LD_WORD, "", "", 54)] if is_ipv6 else [(BPF_LD_HEADER_LENGTH, "", "", 14), (BPF_LD_WORD_INDEXED, "", "", 14)]
     steps += [(BPF_JEQ, "no", "", each) for each in ports]
     labels = {"tcp": tcp, "yes": len(steps), "no": len(steps) + 1}
     steps += [(BPF_RET, "", "", 0xFFFFFFFF), (BPF_RET, "", "", 0)]
+    # Turn each label into the number of steps to skip, counted from the step after the jump.
     return b"".join(
         struct.pack("HBBI", code, *(labels[label] - number if label else 0 for label in (yes, no)), value)
         for number, (code, yes, no, value) in enumerate(steps, 1)

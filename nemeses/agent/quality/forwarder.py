@@ -40,17 +40,25 @@ class Forwarder:
 
     def __init__(self) -> None:
         self.links: dict[LinkKey, tuple[LinkModel, int]] = {}  # key -> (the link's model, the port on which it is delivered)
-        self.names: dict[LinkKey, tuple[str, str]] = {}
+        self.names: dict[LinkKey, tuple[str, str]] = {}  # key -> its addresses as text
         self.readers: dict[int, socket.socket] = {}
         self.writers: dict[int, socket.socket] = {}
         self.blocked: set[tuple[bytes, bytes]] = set()
-        self.queue: list[tuple[float, int, bytes, LinkKey]] = []
-        self.sequence = 0
+        self.queue: list[tuple[float, int, bytes, LinkKey]] = []  # a heap of (delivery time, sequence, frame, link)
+        self.sequence = 0  # keeps frames with the same delivery time in order
         self.sink = 0  # the interface to which originals are redirected; 0: they are read on the senders' ports
         self.changes: list[Any] = []  # [kind, key, undo data] for removing the interception
 
     def configure(self, ask: dict[str, Any]) -> None:
-        """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once."""
+        """Replace the set of links. Remaining links keep their counters, and the queued frames of removed links are delivered at once.
+
+        The request has these keys:
+
+            lines     the links, each with "source" and "destination" (addresses), "from" and "to" (interface indexes) and "quality"
+            cut       the address pairs that are blocked, whose frames are not delivered
+            changes   the ledger records with which the interception is removed when we exit
+            sink      the interface to which the originals are redirected, or 0
+        """
         self.changes, self.sink = ask["changes"], ask["sink"]
         self.blocked = {(pack_address(source), pack_address(destination)) for source, destination in ask["cut"]}
         wanted: dict[LinkKey, tuple[LinkModel, int]] = {}
@@ -73,6 +81,7 @@ class Forwarder:
         self._update_sockets()
 
     def _update_sockets(self) -> None:
+        """Keep one reader for each port that links are read on, and one writer for each port that they are delivered on."""
         by_port: dict[int, list[bytes]] = {}
         for index, _, destination in self.links:
             by_port.setdefault(index, []).append(destination)
@@ -109,6 +118,7 @@ class Forwarder:
             now = time.monotonic()
             for frame in to_wire_frames(data):
                 for due, degraded_frame in found[0].process(frame, now, VNET_HEADER_SIZE):
+                    # Skip the queue only if it is empty. Otherwise this frame could overtake one that is due.
                     if due <= now and not self.queue:
                         self._inject(degraded_frame, (index, source, destination))
                     elif len(self.queue) < MAX_QUEUED_FRAMES:

@@ -1,9 +1,10 @@
 """Probe bursts between ssh hosts: one host's agent sends, another's checks what arrived, and the harness combines the results.
 
-`measure.py` needs both ends of a path and a single clock, but machines have separate agents and clocks. So each burst includes baseline
-probes with the mark `BYPASS_MARK`, which bypass our degraded links. The fastest of them gives the clock difference plus the normal delay,
-and that is subtracted from the others. Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our
-ports, that is reported. The commands call a burst a "train".
+A burst is a series of numbered UDP probes that measures a link; the commands call it a "train". `measure.py` needs both ends of a path and
+a single clock, but machines have separate agents and clocks. So each burst includes baseline probes with the mark `BYPASS_MARK`, which
+bypass our degraded links. The fastest of them gives the clock difference plus the normal delay, and that is subtracted from the others.
+
+Linux timestamps each arrival, so a busy agent does not distort the result. If a firewall drops our ports, that is reported.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ SLACK_S = 0.005  # a probe may seem to arrive this much before it was sent, beca
 
 
 class ReceivedProbe(NamedTuple):
-    """A received probe: its number, the send time (sender's clock), the arrival time (our clock), and whether it is intact (`whole`)."""
+    """A received probe. `sent_at` is on the sender's clock and `at`, its arrival, on ours. `whole` says that it is not corrupted."""
 
     number: int
     sent_at: float
@@ -51,8 +52,8 @@ class HostBursts:
     """This host's ends of the current bursts, by nonce. No call waits for arrivals, so the agent can do other work meanwhile."""
 
     def __init__(self) -> None:
-        self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}
-        self._received: dict[str, dict[int, list[ReceivedProbe]]] = {}
+        self._readers: dict[str, tuple[float, dict[str, socket.socket]]] = {}  # nonce -> (start time, address -> socket)
+        self._received: dict[str, dict[int, list[ReceivedProbe]]] = {}  # nonce -> path index -> its probes
         self.commands = {
             "train-listen": lambda ask: self.listen(ask["nonce"], ask["addresses"]),
             "train-send": lambda ask: self.send(bytes.fromhex(ask["nonce"]), ask["paths"]),
@@ -102,8 +103,8 @@ class HostBursts:
     def collect(self, nonce: str, paths: Sequence[Sequence[Any]], whole: bool, last: bool) -> dict[str, Any]:
         """Check the arrivals on each path (index, quality, count sent, description). Return {"paths": [[index, result of `check_burst`]]}.
 
-        With `whole`, check that the links are healthy again instead of degraded. Unless `last` is true, return no paths while probes may
-        still arrive.
+        With `expect_healthy`, check that the links are healthy again instead of degraded. Unless this is the last attempt, return no paths
+        while probes may still arrive.
         """
         came = self._received.get(nonce, {})
         for reader in self._readers.get(nonce, (0.0, {}))[1].values():
@@ -167,9 +168,10 @@ def check_burst(between: str, quality: Quality, sent: int, came: Sequence[Receiv
     found, baseline = Arrivals(burst), min(baseline_delays)  # the difference of the clocks, plus the delay without the fault
     found.sent = sent
     for each in came:
-        now = each.at - baseline
+        now = each.at - baseline  # the arrival on the sender's clock, less the normal delay
         if each.number >= BASELINE_FLAG:
             continue
+        # An impossible number or send time means that the probe's header was corrupted.
         if not each.whole or each.number >= burst.number or not now - 60 < each.sent_at < now + SLACK_S:
             found.broken += 1
         else:

@@ -1,8 +1,11 @@
 """Degrades an ssh host's outgoing links with Linux's netem, on an ifb interface through which the packets pass before they leave.
 
-netem is the most accurate mechanism and handles the most traffic. But on the host's own interface it would replace the host's queues and
-affect other traffic too. So nft's egress hook marks the packets, using expiring elements, and a tc filter redirects marked packets to the
-ifb, which returns them after its queue. The whole chain is tried out, and a delay measured, before any peer is affected.
+An ifb is a virtual interface that queues the packets redirected to it, and then returns them to where they came from. netem is the most
+accurate mechanism and handles the most traffic. But on the host's own interface it would replace the host's queues and affect other traffic
+too.
+
+So nft's egress hook marks the packets of degraded links, using set elements that expire unless renewed. A tc filter redirects the marked
+packets to the ifb. The whole chain is tried out, and a delay measured, before any peer is affected.
 """
 
 from __future__ import annotations
@@ -46,6 +49,7 @@ class IfbRedirector(NftEgressInterceptor):
                 self._filters[index] = how = open_port(index, self._ledger)
                 how["filters"] = [[FIRST_PREFERENCE, 0]]
                 self._ledger.record_change("tc", str(index), how)
+                # A BPF program that matches the packets with our mark.
                 steps = [(BPF_LD_WORD, 0, 0, SKB_MARK), (BPF_JEQ, 0, 1, IFB_MARK), (BPF_RET, 0, 0, 0xFFFFFFFF), (BPF_RET, 0, 0, 0)]
                 program = b"".join(struct.pack("HBBI", *step) for step in steps)
                 options = attribute(BPF_LENGTH, struct.pack("=H", len(steps))) + attribute(BPF_PROGRAM, program)

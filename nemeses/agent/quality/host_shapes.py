@@ -111,7 +111,7 @@ def _route(address: str, source: str = "") -> Route | str:
 def choose_host_links(
     run: str, lease_s: float, ledger: Ledger, keep: list[SshConnection]
 ) -> tuple[HostLinks | None, dict[str, dict[str, Any]]]:
-    """Return (the manager, or None if no mechanism works; effect -> mechanism). `keep` lists connections to protect."""
+    """Return (the manager, or None if no mechanism works; effect -> mechanism). `protected` lists the harness's ssh connections."""
     netem_error = netem_preflight.netem_unavailable_reason(HostNetem("try", lease_s, Ledger(), []))
     socket_error = packet_socket_error()
     interceptor, why = (None, socket_error) if socket_error else choose_interceptor(run, lease_s, ledger, keep)

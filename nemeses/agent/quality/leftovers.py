@@ -1,7 +1,8 @@
 """Removes what a dead run left on links: nft tables, tc filters and their sink, netem queues, and DNS tables in the nodes' namespaces.
 
-Filters and queueing disciplines have no lease. If the agent, the watchdog and the forwarder were all killed, only this module removes them.
-It finds them by names derived from the run id: those of the tables and of the sink to which the filters redirect, and the netem handle.
+Filters and queueing disciplines do not expire by themselves. If the agent, the watchdog and the forwarder were all killed, only this module
+removes them. It finds them by names derived from the run id: those of the tables, that of the sink (the interface to which the filters
+redirect), and the netem handle.
 """
 
 from __future__ import annotations
@@ -66,6 +67,8 @@ def _drop_filters(number: int, sink: int) -> int:
         raise
     ours = set()
     for header, attrs in found:
+        # Decode what `add_redirect_filter` encoded: the filter's options (2), its first action (1), that action's options
+        # (2), and the mirred parameters (2). Their last field is the interface to which the filter redirects.
         (info,) = struct.unpack_from("=I", header, 16)
         actions = egress_intercept.BPF_ACTIONS if attrs.get(1, b"") == b"bpf\0" else U32_ACTIONS
         action = parse_attributes(parse_attributes(attrs.get(2, b"")).get(actions, b"")).get(1, b"")

@@ -44,7 +44,7 @@ class Measurement(NamedTuple):
     """The result of a burst.
 
     It counts the probes that were sent, the distinct ones that arrived, duplicates (`copies`), corrupted ones (`broken`), and those that
-    were overtaken. `span_s` is the time from the first arrival to the last.
+    arrived after a later one (`overtaken`). `span_s` is the time from the first arrival to the last.
     """
 
     sent: int
@@ -68,11 +68,14 @@ def burst_for(quality: Quality) -> Burst:
     for name in ("loss", "duplicate", "reorder", "corrupt"):
         chance = getattr(quality, name)
         if 0 < chance < 1:
+            # n probes all escape an effect with probability (1 - p)^n. Solve for the n at which that is MISS_PROBABILITY.
+            # Correlation lowers p, because a probe may just repeat the previous decision.
             effective_chance = chance * (1 - quality.correlation)
             count = max(count, math.ceil(math.log(MISS_PROBABILITY) / math.log(1 - effective_chance)) if effective_chance < 1 else 1)
     count = min(count, MAX_BURST_PACKETS)
     if not quality.rate_kbit:
         return Burst(count, SMALL_PROBE_BYTES)
+    # To show a rate limit, send at least 40 large probes, or as many as fit into MAX_BURST_S if that is fewer.
     bits = quality.rate_kbit * 1e3 * MAX_BURST_S
     return Burst(max(2, min(max(count, 40), int(bits / 8 / (LARGE_PROBE_BYTES + 42)))), LARGE_PROBE_BYTES)
 
@@ -96,15 +99,19 @@ def describe_mismatch(quality: Quality, train: Burst, seen: Measurement) -> str:
     if not seen.arrived:
         return f"none of {seen.sent} probes arrived"
     ordered = sorted(seen.delays_ms)
+    # Compare the median delay. With reordering, many probes skip the delay, so use the longest.
     delay_ms = ordered[-1] if quality.reorder else ordered[len(ordered) // 2]
     if delay_ms < quality.delay_ms - quality.jitter_ms - SLACK_MS:
         return f"probes took {delay_ms:.1f} ms, a delay of {quality.delay_ms:g} ms was asked for"
     if quality.rate_kbit and quality.loss < 0.5 and seen.arrived > 1:
+        # A rate limit spreads the arrivals out. From the first to the last, all probes but one must have been transmitted.
         needed = transmission_time_s(train, quality) * (seen.arrived - 1) / train.number
         if needed > 0.02 and seen.span_s < 0.6 * needed:
             return f"{seen.arrived} probes came within {seen.span_s * 1e3:.0f} ms, {quality.rate_kbit:g} kbit/s needs {needed * 1e3:.0f} ms"
     if not is_conclusive(train, quality):
         return ""
+    # Each random effect must have shown at least once. A corrupted probe may be discarded on the way, so a missing one
+    # counts too. Reordering cannot be seen with a very short delay.
     effects = {
         "loss": missing,
         "duplicate": seen.copies,
@@ -118,7 +125,7 @@ def describe_mismatch(quality: Quality, train: Burst, seen: Measurement) -> str:
 
 
 def describe_unhealthy(between: str, seen: Measurement) -> str:
-    """Return why a link that should be healthy again is not, or "" if it is. `between` names the link."""
+    """Return why a link that should be healthy again is not, or "" if it is. `link_name` names the link."""
     if seen.arrived < seen.sent:
         return f"{between}: {seen.sent - seen.arrived} of {seen.sent} probes are still missing"
     if seen.delays_ms and min(seen.delays_ms) > MAX_HEALTHY_DELAY_MS:
@@ -150,12 +157,13 @@ class Arrivals:
 
     def __init__(self, train: Burst) -> None:
         self.burst = train
-        self.times: dict[int, float] = {}
+        self.times: dict[int, float] = {}  # probe number -> its first arrival
         self.delays: list[float] = []
         self.sent = self.copies = self.broken = self.overtaken = 0
-        self.highest = -1
+        self.highest = -1  # the highest probe number so far
 
     def add(self, number: int, sent_at: float, now: float) -> None:
+        """Record an intact probe that arrived at `now`."""
         if number in self.times:
             self.copies += 1
             return
@@ -165,6 +173,7 @@ class Arrivals:
         self.highest = max(self.highest, number)
 
     def measurement(self) -> Measurement:
+        """Return the totals so far."""
         span = max(self.times.values()) - min(self.times.values()) if self.times else 0.0
         return Measurement(self.sent, len(self.times), self.copies, self.broken, self.overtaken, tuple(self.delays), span)
 
@@ -197,6 +206,7 @@ def _exchange(
     arrivals: dict[ProbePath, Arrivals],
     wanted: dict[ProbePath, Quality],
 ) -> None:
+    """Send the bursts, one probe per path in each round, and collect the probes until none can still arrive."""
     if not paths:
         return
     nonce = os.urandom(8)
@@ -236,6 +246,7 @@ def _is_complete(arrivals: dict[ProbePath, Arrivals], wanted: dict[ProbePath, Qu
 
 
 def _receive(ready: socket.socket, nonce: bytes, paths: list[ProbePath], arrivals: dict[ProbePath, Arrivals]) -> None:
+    """Read the waiting probes from a socket, and add each to the arrivals of its path."""
     while True:
         try:
             data = ready.recv(2048)
@@ -248,6 +259,7 @@ def _receive(ready: socket.socket, nonce: bytes, paths: list[ProbePath], arrival
         if probe_nonce != nonce or index >= len(paths):
             continue
         found = arrivals[paths[index]]
+        # A probe is corrupted if its padding has changed, or if its number or send time is impossible.
         if data[PROBE_HEADER.size :].strip(b"\x55") or number >= found.burst.number or not now - 60 < sent_at <= now:
             found.broken += 1
         else:

@@ -28,7 +28,10 @@ SHAPE_EFFECTS = tuple(f"shape:{kind}" for kind in KINDS)
 def choose_shapes(
     run: str, lease_s: float, ledger: Ledger, bridge_table: bool, cut_now: Callable[[], set[AddressPair]]
 ) -> tuple[Shapes | None, dict[str, dict[str, Any]]]:
-    """Return (the manager, or None if no mechanism works; effect -> mechanism). `bridge_table` says that nft works on the bridge."""
+    """Return (the manager of degraded links, or None if no mechanism works; effect -> mechanism).
+
+    `has_bridge_table` says that nft works on the bridge. `blocked_by_us` returns the address pairs that this run currently blocks.
+    """
     netem_error = netem_preflight.netem_unavailable_reason(Netem("try", Ledger()))
     fallback, why, hint = _userspace(run, lease_s, ledger, bridge_table)
     if not netem_error:
@@ -52,7 +55,7 @@ def _userspace(run: str, lease_s: float, ledger: Ledger, bridge_table: bool) -> 
 
 
 def netem_mechanism(name: str, no_second: str) -> dict[str, Any]:
-    """Describe a working netem for the `open` command. `no_second` is the reason why there is no fallback, or ""."""
+    """Describe a working netem for the `open` command. `no_fallback_reason` is "" if there is a fallback."""
     return {"name": name, "works": True, **({"why": f"what it refuses cannot be made: {no_second}"} if no_second else {})}
 
 

@@ -75,6 +75,7 @@ def netem_arguments(quality: Quality) -> str:
     if quality.delay_ms or quality.jitter_ms:
         arguments += f" delay {quality.delay_ms:g}ms" + (f" {quality.jitter_ms:g}ms" if quality.jitter_ms else "")
     if quality.loss and quality.correlation and quality.loss < 1:
+        # The chain spends enter / (enter + leave) of its time in the lossy state, which equals `quality.loss`.
         enter_loss, leave_loss = quality.loss * (1 - quality.correlation), (1 - quality.loss) * (1 - quality.correlation)
         arguments += f" loss gemodel {enter_loss * 100:g}% {leave_loss * 100:g}%"
     elif quality.loss:
@@ -132,6 +133,7 @@ class Netem:
         wanted: dict[PortId, dict[AddressPair, Quality]] = {}
         for pair, each in degraded.items():
             wanted.setdefault((each.destination.name, each.destination.number), {})[pair] = each.quality
+        # A port whose pairs have changed is rebuilt from scratch. That resets its counters, so save them first.
         stale = [port for port, pairs in self._ports.items() if wanted.get(port) != pairs]
         if stale:
             counted = self.counts()
@@ -173,6 +175,7 @@ class Netem:
         found = dict(self._earlier_counts)
         for (port, _), pairs in self._ports.items():
             qdiscs = {each.get("parent"): each for each in _list_qdiscs(port) if each.get("kind") == "netem"}
+            # `_install_port` numbered the classes in this same order.
             for number, (pair, quality) in enumerate(sorted(pairs.items()), 1):
                 each = qdiscs.get(f"{self._root}{number:x}", {})
                 passed, lost = int(each.get("packets", 0)), int(each.get("drops", 0))

@@ -62,7 +62,7 @@ def _try_effects(way: Netem) -> str:
     if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
         raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as any_socket:
-        fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))
+        fcntl.ioctl(any_socket, SIFFLAGS, struct.pack("16sh14x", b"lo", UP))  # in a new namespace, the loopback interface is down
     for qualities in TRIAL_QUALITIES:
         paths = {ProbePath(f"127.0.1.{number}", f"127.0.2.{number}", "", ""): quality for number, quality in enumerate(qualities, 1)}
         way.set_degraded({(path.source, path.destination): DegradedLink(quality, LOOPBACK, LOOPBACK) for path, quality in paths.items()})

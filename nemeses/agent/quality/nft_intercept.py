@@ -1,8 +1,8 @@
-"""Drops the original frames of degraded links with nft, so that only the forwarder's copies arrive.
+"""Drops the original frames of degraded links with nft, so that only the copies from our forwarder (`forwarder.py`) arrive.
 
 The bridge's forward chain drops the frames after the packet socket on the sender's port has seen them. The address pairs are kept in sets
-whose elements expire by themselves. They have their own table (splitbrain_RUN_held), which runs after the table of blocked links (priority
--200), so that a blocked link still counts what it drops.
+whose elements have a lease: they expire unless they are renewed. The sets have their own table (splitbrain_RUN_held). It runs after the
+table of blocked links (priority -200), so that a blocked link still counts what it drops.
 """
 
 from __future__ import annotations

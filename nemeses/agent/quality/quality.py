@@ -90,7 +90,10 @@ class LinkModel:
         self.counts = dict.fromkeys(("seen", "lost", "duplicated", "reordered", "corrupted", "delayed", "limited", "overflowed"), 0)
 
     def process(self, frame: bytes, now: float, head: int = 0) -> list[tuple[float, bytes]]:
-        """Return (delivery time, frame) for each copy of this frame to deliver. The frame is preceded by `head` bytes of header."""
+        """Return (delivery time, frame) for each copy of this frame to deliver.
+
+        The first `header_size` bytes are the packet socket's header, not part of the frame itself.
+        """
         quality, counts = self.quality, self.counts
         counts["seen"] += 1
         if self._should_drop():
@@ -105,6 +108,7 @@ class LinkModel:
             if sent is None:
                 counts["overflowed"] += 1
                 return []
+            # The wait for the link and the transmission come on top of the delay.
             due += sent - now
         copies = 1 + self._should_duplicate()
         counts["duplicated"] += copies - 1

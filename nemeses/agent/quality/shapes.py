@@ -80,16 +80,21 @@ class Shapes:
         self._interruptions: dict[str, str] = {}  # fault id -> why its effect was interrupted
 
     def shape(self, token: str, pairs: list[tuple[str, str]], given: dict[str, Any], places: dict[str, Any]) -> dict[str, Any]:
-        """Degrade these directed pairs of nodes with the quality `given`, and return the evidence (see `plane.py`)."""
+        """Degrade these directed pairs of nodes, and return the evidence (see `plane.py`).
+
+        `given` is the requested quality, with the fields of `Quality` as its keys.
+        """
         try:
             quality = parse_quality(given)
         except (TypeError, ValueError) as error:
             return {"mechanism": self._backend.mechanism, "in_place": False, "why": str(error), "pairs": []}
         self._update_nodes(places)
+        # A pair that cannot be degraded only because a node is down stays part of the fault, and waits for the restart.
         why_not = {pair: self._unavailable_reason(*pair) for pair in pairs}
         waits = {pair: wait_reason for pair, why in why_not.items() if why and (wait_reason := down_node_message(places, *pair))}
         possible = tuple(pair for pair in pairs if not why_not[pair] or pair in waits)
         start = time.monotonic()
+        # Install the fault only if at least one pair can be degraded now.
         if len(possible) > len(waits):
             self._faults[token] = Shape(possible, quality, start, {})
             try:
@@ -130,6 +135,7 @@ class Shapes:
         except OSError:
             self._reinstall()
             raise
+        # Verify the recovery, on the paths that no other fault still degrades or blocks.
         still_degraded = self._desired_state().keys() | self._others.degraded
         paths = [path for pair in shape.pairs for path in self._paths(*pair) if (path.source, path.destination) not in still_degraded]
         measurements, _ = measure(
@@ -201,6 +207,7 @@ class Shapes:
         """Announce this fault's links. Raise OSError if another harness degrades them, because both would deliver each packet."""
         wanted = self._desired_state()
         mine = {pair for ends in self._faults[token].pairs for pair in self._address_pairs(*ends)}
+        # A mechanism that takes over a whole port also conflicts with other links to the same destination.
         same_port = {
             pair for pair in self._others.degraded if self._backend.by_port and pair[1] in {destination for _, destination in mine}
         }
@@ -243,6 +250,7 @@ class Shapes:
     def _address_pairs(self, source: str, destination: str) -> list[AddressPair]:
         """Return the address pairs of two nodes on the networks that they share."""
         ours, theirs = self._places[source]["addresses"], self._places[destination]["addresses"]
+        # Pair the addresses by network name, then keep the pairs of one family (IPv6 addresses contain a colon).
         every = [(normalize_address(a), normalize_address(b)) for m, a in ours for n, b in theirs if m == n]
         return [(a, b) for a, b in every if (":" in a) == (":" in b)]
 
@@ -260,6 +268,7 @@ class Shapes:
         return ""
 
     def _desired_state(self) -> dict[AddressPair, DegradedLink]:
+        """Return the combined quality and the bridge ports of each address pair that an active fault degrades."""
         found: dict[AddressPair, list[Quality]] = {}
         ends: dict[AddressPair, tuple[Port, Port]] = {}
         for shape in self._faults.values():
@@ -276,6 +285,11 @@ class Shapes:
         return [ProbePath(a, b, ours, theirs) for a, b in self._address_pairs(source, destination) if can_probe(a) and can_probe(b)]
 
     def _verify(self, pairs: list[tuple[str, str]], why_not: dict[tuple[str, str], str]) -> list[dict[str, Any]]:
+        """Send probe bursts over the links and return the evidence for each pair of nodes.
+
+        `obstacles` says for each pair why it could not be degraded, or has "". Blocked links are not probed. A pair's "proof" is "probe" if
+        the measurement was conclusive, and "rule" if we only know that the effect was installed.
+        """
         wanted, cut = self._desired_state(), self._all_blocked()
         paths = {pair: [] if why_not[pair] else [p for p in self._paths(*pair) if (p.source, p.destination) not in cut] for pair in pairs}
         qualities = {path: wanted[path.source, path.destination].quality for each in paths.values() for path in each}
@@ -296,6 +310,7 @@ class Shapes:
         return results
 
     def _packet_statistics(self, shape: Shape, pair: tuple[str, str], counts: dict[AddressPair, dict[str, int]]) -> dict[str, Any]:
+        """Sum the counters of a node pair's address pairs, counting only the packets since the fault began."""
         total: dict[str, int] = {}
         for addresses in self._address_pairs(*pair):
             base = shape.base.get(addresses, {})

@@ -1,10 +1,11 @@
-"""Drops the original frames of degraded links with tc filters, so that only the forwarder's copies arrive.
+"""Drops the original frames of degraded links with tc filters, so that only the copies from our forwarder (`forwarder.py`) arrive.
 
-Filters on the receiver's port redirect the frames to a sink: a bridge without ports, which discards them. The programs nft and tc may be
-missing, so this speaks netlink directly, and needs only common Linux features (clsact, u32, mirred).
+Filters on the receiver's bridge port redirect the frames to a sink: a bridge without ports, which discards them. The programs nft and tc
+may be missing, so this speaks netlink directly. It needs only common Linux features: clsact (a qdisc that only holds filters), u32 (a
+filter that compares header words) and mirred (an action that redirects a packet).
 
-Filters have no lease, so they are recorded in the ledger. The forwarder also removes them when its pipe closes, and they disappear with
-their port.
+Filters do not expire by themselves, so they are recorded in the ledger (`ledger.py`). The forwarder also removes them when its pipe closes,
+and they disappear with their port.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ PROTOCOL = {4: 0x0800, 16: 0x86DD, 0: 0x0003}  # address size in bytes -> EtherT
 
 
 def attribute(kind: int, data: bytes) -> bytes:
-    """Encode a netlink attribute."""
+    """Encode a netlink attribute: its length, its type and the data, padded to a multiple of four bytes."""
     return struct.pack("=HH", 4 + len(data), kind) + data + bytes(-len(data) % 4)
 
 
@@ -45,6 +46,8 @@ def _send_request(kind: int, flags: int, body: bytes, tolerated: tuple[int, ...]
     """Send one netlink request. Return 0, or the error number if it is in `tolerated`; raise OSError for any other error."""
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, 0) as netlink:
         netlink.settimeout(2.0)
+        # The 16-byte header is (length, type, flags, sequence number, port id). In the reply, the header is followed by 0
+        # or a negated error number.
         netlink.send(struct.pack("=IHHII", 16 + len(body), kind, REQUEST | ACK | flags, 1, 0) + body)
         code = -int(struct.unpack_from("=i", netlink.recv(8192), 16)[0])
     if code and code not in tolerated:
@@ -58,14 +61,22 @@ def _tc_message(index: int, handle: int, parent: int, info: int) -> bytes:
 
 
 def _filter_info(preference: int, size: int) -> int:
+    """Return the tcm_info field that identifies a filter: its preference in the high 16 bits, and its EtherType in the low ones."""
     return preference << 16 | socket.htons(PROTOCOL[size])
 
 
 def add_redirect_filter(kind: str, options: bytes, at: int, index: int, preference: int, size: int, sink: int) -> None:
-    """Add an egress filter that redirects its matches to the sink. `at` is the type of the attribute that holds the filter's actions."""
+    """Add an egress filter of the type `kind` to an interface. The filter redirects its matches to the interface `sink`.
+
+    `options` are the filter's encoded attributes, and `actions_attribute` is the type of the attribute that holds its actions.
+    `address_size` selects the protocol (see PROTOCOL).
+    """
+    # struct tc_mirred: send the packet out of the sink instead, and end its processing here (STOLEN).
     mirred = struct.pack("=IIiiiiI", 0, 0, STOLEN, 0, 0, EGRESS_REDIRECT, sink)
+    # TCA_ACT_KIND; TCA_ACT_OPTIONS holding TCA_MIRRED_PARMS
     action = attribute(1, b"mirred\0") + attribute(2 | NESTED, attribute(2, mirred))
-    options += attribute(at | NESTED, attribute(1 | NESTED, action))
+    options += attribute(at | NESTED, attribute(1 | NESTED, action))  # a list of actions, numbered from 1
+    # Attribute 1 is TCA_KIND, and 2 is TCA_OPTIONS.
     body = (
         _tc_message(index, 0, EGRESS, _filter_info(preference, size)) + attribute(1, kind.encode() + b"\0") + attribute(2 | NESTED, options)
     )
@@ -76,8 +87,9 @@ def _add_u32_filter(index: int, preference: int, source: bytes, destination: byt
     """Add a u32 filter that redirects packets from `source` to `destination` to the sink."""
     first = 12 if len(source) == 4 else 8  # offset of the source address in the IP header; the destination follows it
     words = source + destination
+    # One struct tc_u32_key (mask, value, offset, offset mask) for each 32-bit word of the two addresses. All must match.
     keys = b"".join(struct.pack("=4s4sii", b"\xff" * 4, words[i : i + 4], first + i, 0) for i in range(0, len(words), 4))
-    select = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(words) // 4, 0, 0, 0, 0, 0) + keys
+    select = struct.pack("=BBBxHHhhI", TERMINAL, 0, len(words) // 4, 0, 0, 0, 0, 0) + keys  # struct tc_u32_sel, attribute 5 below
     add_redirect_filter("u32", attribute(5, select), U32_ACTIONS, index, preference, len(source), sink)
 
 
@@ -88,7 +100,10 @@ def drop_filter(index: int, preference: int, size: int) -> None:
 
 
 def undo_port(index: str, how: dict[str, Any]) -> None:
-    """Remove our filters from a port, and also its clsact qdisc if we created that and it is now empty."""
+    """Remove our filters from a port, and also its clsact qdisc if we created that and it is now empty.
+
+    `undo_data` has "filters", a list of [preference, address size], and "made", which is true if we created the qdisc.
+    """
     for preference, size in how["filters"]:
         drop_filter(int(index), preference, size)
     if how["made"] and not _has_filters(int(index)):
@@ -108,6 +123,7 @@ def _has_filters(index: int) -> bool:
 
 def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
     """Create the clsact qdisc on a port if it has none, and return the undo data for `undo_port`."""
+    # Until Linux has answered, we do not know whether the qdisc is ours, so the first record does not allow removing it.
     ledger.record_change("tc", str(index), {"made": False, "filters": []})
     body = _tc_message(index, CLSACT_HANDLE, CLSACT, 0) + attribute(1, b"clsact\0")
     already_exists = _send_request(NEW_QDISC, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
@@ -118,7 +134,7 @@ def open_port(index: int, ledger: Ledger) -> dict[str, Any]:
 
 def remove_sink(name: str, how: Any = None) -> None:
     """Remove the sink interface, if it exists."""
-    body = struct.pack("=BxHiII", 0, 0, 0, 0, 0) + attribute(3, name.encode() + b"\0")
+    body = struct.pack("=BxHiII", 0, 0, 0, 0, 0) + attribute(3, name.encode() + b"\0")  # struct ifinfomsg and IFLA_IFNAME
     _send_request(DEL_LINK, 0, body, (errno.ENODEV,))
 
 
@@ -128,8 +144,9 @@ UNDO_FUNCTIONS["sink"] = remove_sink
 
 def make_sink(name: str, kind: str = "bridge") -> int:
     """Create the sink interface unless it exists, and return its index."""
-    link_info = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))
-    body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + link_info  # up
+    link_info = attribute(18 | NESTED, attribute(1, kind.encode() + b"\0"))  # IFLA_LINKINFO holding IFLA_INFO_KIND
+    # ifinfomsg with IFF_UP set, and the name
+    body = struct.pack("=BxHiII", 0, 0, 0, 1, 1) + attribute(3, name.encode() + b"\0") + link_info
     _send_request(NEW_LINK, CREATE | EXCLUSIVE, body, (errno.EEXIST,))
     return socket.if_nametoindex(name)
 
@@ -148,7 +165,7 @@ class TcInterceptor:
     def __init__(self, run: str, ledger: Ledger) -> None:
         self._sink, self._ledger = sink_name(run), ledger
         self._filters: dict[AddressPair, tuple[int, int]] = {}  # pair -> (port index, filter preference)
-        self._ports: dict[int, dict[str, Any]] = {}
+        self._ports: dict[int, dict[str, Any]] = {}  # port index -> its undo data (see `undo_port`)
         self._sink_index = 0
 
     @property
@@ -162,11 +179,13 @@ class TcInterceptor:
         if pairs and not self._sink_index:
             self._ledger.record_change("sink", self._sink, None)
             self._sink_index = make_sink(self._sink)
+        # Remove the filters that are no longer wanted or whose node has a new port, then add the missing ones.
         for pair in [pair for pair, (index, _) in self._filters.items() if pair not in pairs or pairs[pair].number != index]:
             self._release(pair)
         for pair, port in pairs.items():
             if pair not in self._filters:
                 self._intercept(pair, port.number)
+        # Clean up the ports that have no filter left, and finally the sink.
         for index in set(self._ports) - {index for index, _ in self._filters.values()}:
             undo_port(str(index), self._ports.pop(index))
             self._ledger.record_undone("tc", str(index))
@@ -180,6 +199,7 @@ class TcInterceptor:
         if index not in self._ports:
             self._ports[index] = open_port(index, self._ledger)
         how = self._ports[index]
+        # Each filter gets a preference of its own, by which it can be deleted alone.
         taken = {preference for preference, _ in how["filters"]}
         preference = next(number for number in range(FIRST_PREFERENCE, 0xFFFF) if number not in taken)
         how["filters"] = [*how["filters"], [preference, len(source)]]

@@ -10,4 +10,4 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-UNDO_FUNCTIONS: dict[str, Callable[[str, Any], None]] = {}  # kind -> undo(key, how), where `how` is the recorded data
+UNDO_FUNCTIONS: dict[str, Callable[[str, Any], None]] = {}  # kind -> undo(key, the data recorded with the change)

@@ -69,7 +69,10 @@ class LeaseLost(BaseException):
 
 
 class Claims:
-    """The claims of one run. A value is identified by its kind and a key, `where`, such as a process or a control group."""
+    """The claims of one run. A value is identified by its kind (`kinds.py`) and a key, which names a process or a control group, say.
+
+    The record stores the value's entry in its "things", under "KIND KEY".
+    """
 
     def __init__(self) -> None:
         self._has_lease = False  # whether this run has a lease in the record
@@ -77,11 +80,11 @@ class Claims:
         self.configure("", 8.0)
 
     def configure(self, run: str, lease_s: float, place: str = "") -> None:
-        """Set the run id, the duration of its lease, and the record's location ("" for the default, shared one)."""
+        """Set the run id, the duration of its lease, and the record's folder ("" for the default, shared one)."""
         self.run, self.lease_s, self.record = run, lease_s, SharedRecord(place)
 
     def acquire(self, kind: str, wants: Mapping[str, Any]) -> dict[str, ClaimResult]:
-        """Claim values of one kind and apply the combined claims. `wants` maps each key to what this run requests.
+        """Claim values of one kind and apply the combined claims. `requests` maps each key to what this run requests.
 
         Return the results by key, omitting values that no longer exist.
         """
@@ -94,6 +97,7 @@ class Claims:
         with self.record.transaction() as content:
             self._extend_lease(content)
             entries, values = content["things"], {}
+            # First add the claims and plan the new values, without writing any.
             for where, want in wants.items():
                 try:
                     entry, changed = _refresh_entry(value_kind, where, entries)
@@ -152,6 +156,7 @@ class Claims:
         if not _needs_cleanup(self.record.read(), run):
             return restored, failures
         with self.record.transaction() as content:
+            # Collect the keys to release, by kind.
             by_kind: dict[str, list[str]] = {}
             for key, entry in content["things"].items():
                 if run in entry["by"] or not entry["by"]:  # an entry without claims is left from an interrupted restore
@@ -186,6 +191,7 @@ class Claims:
                 if len(content["things"]) > 2 * self._prune_threshold:
                     _prune_entries(content["things"])
                     self._prune_threshold = max(100, len(content["things"]))
+        # This takes the lock itself, so it comes after the transaction above.
         for run in dead:
             self.release_all(run)
 
@@ -200,6 +206,7 @@ class Claims:
 
     def own_claims(self, *kinds: str) -> list[tuple[str, str, Any]]:
         """Return (kind, key, request) for each of this run's claims of these kinds whose value still exists."""
+        # `[::2]` drops the separator, leaving (kind, key).
         found = [(*key.partition(" ")[::2], entry["by"][self.run]) for key, entry in self._entries() if self.run in entry["by"]]
         return [each for each in found if each[0] in kinds and _exists(KINDS[each[0]], each[1])]
 
@@ -212,7 +219,7 @@ class Claims:
         return list(self.record.read()["things"].items())
 
     def announce(self, what: str, value: Any, unless: Callable[[dict[str, Any]], str] = lambda others: "") -> str:
-        """Publish `value` under the topic `what`, to tell other harnesses of a fault that needs no restoring.
+        """Publish `value` under a topic, to tell other harnesses of a fault that needs no restoring.
 
         An empty value withdraws the announcement. `unless` is called with the other runs' announcements while the record is locked. If it
         returns an objection, nothing is published and the objection is returned. Otherwise the result is "".
@@ -230,7 +237,7 @@ class Claims:
         return ""
 
     def announced(self, what: str) -> dict[str, Any]:
-        """Return what other live runs have announced under the topic `what`, by run id."""
+        """Return what other live runs have announced under a topic, by run id."""
         return self._announced(self.record.read(), what)
 
     def _announced(self, content: RecordContent, what: str) -> dict[str, Any]:
@@ -270,6 +277,7 @@ class Claims:
         # Write-ahead, as for a new claim. If we are killed from here on, an entry without claims tells others to finish
         # restoring.
         self.record.save(content)
+        # Then write the values. `why` is "" on success, the reason on failure, and None if the value has ceased to exist.
         results = {}
         for where, value in values.items():
             entry = entries[f"{kind} {where}"]
@@ -284,6 +292,7 @@ class Claims:
                 entries.pop(f"{kind} {where}", None)
             if why is not None:
                 results[where] = ReleaseResult(value, others, bool(entry.get("owners")), why)
+        # Finally restore the children that inherited a value on which no claim is left.
         for where, why in value_kind.restore_children(ended, entries).items() if ended else ():
             results[where] = ReleaseResult(None, (), False, why)
         return results
@@ -318,7 +327,10 @@ def _refresh_entry(value_kind: ValueKind, where: str, entries: dict[str, Entry])
 
 
 def _plan_value(value_kind: ValueKind, entry: Entry, changed: bool) -> Any:
-    """Return the value to set, and add it to the entry's "ours". Without claims, that is the original."""
+    """Return the value to set, and add it to the entry's "ours". Without claims, that is the original.
+
+    The claims are combined again only if `must_recompute` is true. Otherwise the value that was planned last is kept.
+    """
     value = entry["was"]
     if entry["by"]:
         value = value_kind.combine(value, list(entry["by"].values())) if changed else entry["ours"][-1]
@@ -333,7 +345,7 @@ def _write_value(value_kind: ValueKind, where: str, entries: dict[str, Entry], v
     try:
         if value is not None and value_kind.read(where) != value:
             value_kind.write(where, value)
-        entries[key]["ours"] = [value]
+        entries[key]["ours"] = [value]  # the write is complete, so the previous value can no longer be in force
     except GONE_ERRORS:
         entries.pop(key, None)
         return None

@@ -14,9 +14,9 @@ Entry = dict[str, Any]  # {"was": the original, "ours": values that a harness ma
 
 
 class ValueKind:
-    """A kind of value that harnesses can claim (see `claims.py`).
+    """A kind of value that harnesses can claim, that is, ask to have changed until they release it (see `claims.py`).
 
-    The key `where` identifies one value for as long as it exists. After that, the methods raise one of GONE_ERRORS.
+    A key identifies one value for as long as it exists. After that, the methods raise one of GONE_ERRORS.
     """
 
     name = ""
@@ -31,15 +31,22 @@ class ValueKind:
         raise NotImplementedError
 
     def combine(self, was: Any, wants: list[Any]) -> Any:
-        """Return the value to set, given the original (`was`) and the claimants' requests, or None if they write it themselves."""
+        """Return the value to set, given the original and the claimants' requests, or None if the claimants write it themselves."""
         raise NotImplementedError
 
     def original(self, where: str, now: Any, entries: Mapping[str, Entry]) -> Any:
-        """Return the original of a value that nobody claims yet: its current value, unless inherited from a process that we changed."""
+        """Return the value to restore later, for a value that nobody claims yet.
+
+        By default that is the current value. A kind overrides this if a process may have inherited the value from one that we changed.
+        `entries` has all entries of the shared record.
+        """
         return now
 
     def restore_children(self, ended: Mapping[str, Entry], entries: Mapping[str, Entry]) -> dict[str, str]:
-        """Restore processes that inherited a value whose claims have all ended. Return the reasons for failures, by key."""
+        """Restore processes that inherited a value whose claims have all ended. Return the reasons for failures, by key.
+
+        `ended` has the last entries of those values, by key, and `entries` the entries that remain in the record.
+        """
         return {}
 
     def describe(self, where: str) -> str:

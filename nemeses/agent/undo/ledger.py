@@ -36,12 +36,12 @@ class Ledger:
         self._pipe = pipe
 
     def record(self, what: str, *details: Any) -> None:
-        """Apply a record to this ledger and send it to the watchdog."""
+        """Apply a record to this ledger and send it to the watchdog. `apply_record` lists the types and their details."""
         self.apply_record({"note": what, "details": list(details)})
         self.send({"note": what, "details": list(details)})
 
     def record_change(self, kind: str, key: str, how: Any) -> None:
-        """Record a change that is about to be made. The undo function of `kind` gets `key` and `how`, which must be JSON data."""
+        """Record a change that is about to be made. The undo function of `kind` gets `key` and `undo_data`, which must be JSON data."""
         self.record("did", kind, key, how)
 
     def record_undone(self, kind: str, key: str) -> None:
@@ -61,7 +61,14 @@ class Ledger:
                 pass
 
     def apply_record(self, line: dict[str, Any]) -> None:
-        """Apply one record to this ledger."""
+        """Apply one record, {"note": its type, "details": [...]}, to this ledger.
+
+        The types and their details:
+
+            run     the run id, the lease in seconds, and optionally the folder of the shared record
+            did     the kind, key and undo data of a change that is about to be made
+            undid   the kind and key of a change that has been undone
+        """
         what, details = line["note"], line["details"]
         if what == "run":
             self.run, self.lease_s, *place = details

@@ -29,7 +29,7 @@ from typing import Any
 from ..busy import scale_timeout
 
 SHARED_MEMORY = "/dev/shm"
-HOST = "host"
+HOST = "host"  # given in place of a folder, selects the record of one ssh host
 LOCK_TIMEOUT_S = 6.0  # a process that hangs while holding the lock is killed by its watchdog after one lease
 LOCK_RETRY_S = 0.002
 RecordContent = dict[str, Any]  # {"runs": {run: {"until": ..., topic: announcement}}, "things": {"KIND KEY": entry}}
@@ -47,7 +47,10 @@ def shared_folder(by_network: bool = False) -> str:
 
 
 class SharedRecord:
-    """The record in the folder `place`. "" selects the default shared folder, and HOST the one for this ssh host alone."""
+    """The record in one folder. Instead of a path, "" selects the default shared folder, and HOST the one for this ssh host alone.
+
+    The attribute `place` is the folder's path.
+    """
 
     def __init__(self, place: str = "") -> None:
         self.place = shared_folder(place == HOST) if place in ("", HOST) else place
@@ -89,8 +92,9 @@ class SharedRecord:
             os.close(folder)
 
     def save(self, content: RecordContent) -> None:
-        """Write the content, or remove the record if it is empty. Call this inside `transaction`, before making a change that needs
-        undoing.
+        """Write the content, or remove the record if it is empty.
+
+        Call this inside `transaction`, before making a change that needs undoing.
         """
         if not (content["runs"] or content["things"]):
             with contextlib.suppress(FileNotFoundError):
@@ -146,7 +150,7 @@ def _try_lock(folder: int) -> bool:
 
 
 def _is_same_folder(folder: int, place: str) -> bool:
-    """Return True if the path `place` still refers to the open folder."""
+    """Return True if `path` still refers to the open folder."""
     try:
         at_path = os.stat(place)
     except FileNotFoundError:

@@ -1,15 +1,17 @@
 """The watchdog: the agent's parent process, which undoes the agent's faults if the agent dies or hangs.
 
-Linux has no lease that would resume a stopped process or reset a patched clock, so a killed agent would leave them behind. The agent
-therefore forks at startup, and the two processes watch each other through two pipes. However a process dies, Linux closes its end of each
-pipe, and the other process reads end of file (see pipe(7)).
+A stopped process or a patched clock does not recover by itself, so a killed agent would leave them behind. The agent therefore forks at
+startup, and the two processes watch each other through two pipes. However a process dies, Linux closes its end of each pipe, and the other
+process reads end of file (see pipe(7)).
 
-    agent -> watchdog    ledger records, and a heartbeat every second
+    agent -> watchdog    the records of its ledger (the undo log, `ledger.py`), and a heartbeat every second
     watchdog -> agent    no data; only its closing matters
 
+The agent counts as hung if it is silent for the duration of its lease, normally 8 s. The watchdog then kills it.
+
 The invariant is that if either process dies, the other undoes the faults, and that the watchdog starts undoing only once the agent is dead.
-For example, the agent pauses a node and is then killed. The watchdog reads end of file, releases the run's claims, and the node continues.
-If both are killed at once, `leftovers.py` has to clean up later.
+For example, the agent pauses a node and is then killed. The watchdog reads end of file, releases the run's claims (`claims.py`), and the
+node continues. If both are killed at once, `leftovers.py` has to clean up later.
 """
 
 from __future__ import annotations
