@@ -1,7 +1,7 @@
 """Convert the transactions of a large history to arrays, from the file's columns or from its ops.
 
 The fast path (fast.py) needs arrays, and building them must cost less than they save. Nothing is repaired here: a malformed history gets no
-arrays and goes to the plain Python rules, which report the problem.
+arrays. It is then checked by the plain Python rules (phenomena.py, dependencies.py), which work on objects and report the problem.
 """
 
 from __future__ import annotations
@@ -83,6 +83,7 @@ class Decoder(NamedTuple):
 
     def decode_elements(self, values: list[int]) -> tuple[Hashable, ...]:
         """Return the elements with these numbers."""
+        # Plain integers are their own numbers, so there is nothing to decode.
         if self.elements is None if self.columns is None else max(values, default=0) < STRING:
             return tuple(values)
         return tuple(map(self.element, values))
@@ -121,6 +122,7 @@ def build_list_arrays(history: History) -> ListArrays | None:
             return None
         length, keys = value_columns[2], len(names.keys)
     rank = np.full(keys, -1, np.int64)
+    # The columns passed are outcome, first, size, f and key.
     if not normalize_reads(txn_columns[3], txn_columns[5], txn_columns[6], txn_columns[7], txn_columns[8], length, rank):
         return None
     return ListArrays(*txn_columns, *value_columns, rank, len(history), names)
@@ -157,6 +159,8 @@ def _pair_calls(history: History) -> tuple[list[int], list[int], list[int], list
             values.append(op.value)
             continue
         txn = open_.pop(process)
+        # Leave two unusual cases to the plain rules: a failure that lists its micro-ops only in the completion, and a
+        # completion that omits a write.
         if type(op.value) is list and (
             op.value and not values[txn] if op.type == FAIL else find_missing_write(values[txn], op.value) is not None
         ):
@@ -210,6 +214,8 @@ def _flatten_txns(
     stored = np.maximum(lengths, 0).astype(np.int64)
     columns = [np.array(column, np.int64) for column in (call, ret, ends, processes)]
     numbers = np.array([_OUTCOMES.index(one) for one in outcome], np.int8)
+    # The slices of all transactions, and those of all reads, are stored back to back, so each starts at the sum of the
+    # earlier sizes.
     txn_columns = (*columns[:3], numbers, columns[3], np.cumsum(sizes) - sizes, sizes, np.array(fs, np.int8), np.array(key, np.int32))
     value_columns = (codes[: len(value)], np.cumsum(stored) - stored, lengths, codes[len(value) :])
     return txn_columns, value_columns, Decoder(None, list(keys), elements)

@@ -141,8 +141,10 @@ def check_list_txns(
 ) -> Verdict:
     """Check the transactions with the plain Python rules and return the verdict.
 
-    `decided` are the models that can be decided, and `undecided` is the reason why others cannot. `crowd` is tried first if there are too
-    many pairs of readers and unread appends (dependencies.py); a verdict that it returns is used instead.
+    `decided` are the models that can be decided, and `undecided` is the reason why others cannot.
+
+    There may be too many pairs of readers and unread appends to build an edge for each (dependencies.py). The callback `crowd` is then
+    asked to check the history in another way. If it returns a verdict, that verdict is used.
     """
     versions = Versions(txns)
     outcomes = Counter(txn.outcome for txn in txns)

@@ -39,7 +39,14 @@ TOO_MANY_PAIRS_REASON = "a key's last version has too many readers and later app
 
 
 class Dependency(NamedTuple):
-    """The evidence for an edge: in `key`, `element` follows `before` (None for the empty list). `unread`: no read contains `element`."""
+    """The evidence for an edge.
+
+    kind     WW, WR or RW
+    key      the key on which the two transactions conflict
+    before   for ww and rw, the last element of the earlier version, or None if that is the empty list; None for wr
+    element  the element that the edge's target appended; for wr, the one that it read
+    unread   whether no read contains `element`
+    """
 
     kind: int
     key: Hashable
@@ -76,15 +83,18 @@ def infer_dependencies(versions: Versions, *, near: bool = False) -> Edges:
 def infer_key_edges(versions: Versions, key: Key, *, near: bool = False) -> Iterator[tuple[Txn, Txn, Dependency]]:
     """Yield one key's edges as (from, to, evidence), in order of priority. Self-loops may be included."""
     name = key.name
+    # The committed versions in order, as (last element, writer).
     placed = [(element, key.appends[element].txn) for element in key.order if element in key.appends]
     placed = [(element, writer) for element, writer in placed if versions.committed[writer.number]]
     unread = versions.unread(key)
+    # ww edges: along the version order, and from its last writer to every unread append.
     for (before, writer), (element, following) in pairwise(placed):
         yield writer, following, Dependency(WW, name, before, element)
     if placed:
         before, writer = placed[-1]
         for following, element in unread:
             yield writer, following, Dependency(WW, name, before, element, unread=True)
+    # Each read gets a wr edge from the writer of its last element, and rw edges to the writers of what it missed.
     successor = _map_successors(key, {element for element, _ in placed})
     writer_numbers = [writer.number for writer, _ in unread]
     for reading in key.readings:
@@ -99,7 +109,7 @@ def infer_key_edges(versions: Versions, key: Key, *, near: bool = False) -> Iter
 
 
 def select_nearby(unread: Sequence[T], at: int) -> Sequence[T]:
-    """Return the first NEARBY_APPENDS items, and as many on each side of position `at`."""
+    """Return the first NEARBY_APPENDS items, and as many on each side of `position`."""
     return [*unread[:NEARBY_APPENDS], *unread[max(NEARBY_APPENDS, at - NEARBY_APPENDS) : at + NEARBY_APPENDS]]
 
 

@@ -1,15 +1,16 @@
-"""Kernels that infer dependencies for fast.py, by the rules of dependencies.py, for keys whose reads agree ("good" keys).
+"""Kernels that infer dependencies for fast.py, by the rules of dependencies.py, for "good" keys: those whose reads all agree.
 
 A history has three edges per micro-op. `fill_graph` writes them without evidence, for the cycle test. `collect_cycle_edges` writes them
-with evidence, but only inside cyclic components. `ListArrays` in arrays.py and `Orders` in fast.py describe the arrays; `row` is (first,
-size, f, key, place). t is a transaction, m a micro-op and k a key.
+with evidence, but only inside cyclic components. kernels.py describes the arrays; `mop_arrays` is the tuple (txn_first_mop, txn_mop_count,
+mop_kind, mop_key, append_position). t is a transaction, m a micro-op and k a key.
 
-Every reader of a key's last version precedes all its unread appends, which would take quadratically many edges. Two ladders of helper
-vertices keep this linear. Invariant: helper up + j reaches the writers of the key's unread appends from j on, and helper down + j reaches
-those up to j. A transaction's own unread appends to a key are contiguous, so it can skip them and never reaches itself.
+Every reader of a key's last version precedes all its unread appends, which would take quadratically many edges. Two "ladders" keep this
+linear. A ladder is a path of helper vertices, one per unread append, each of which also leads to that append's writer. Invariant: helper
+up_ladder + j reaches the writers of the key's unread appends from j on, and helper down_ladder + j reaches those up to j. A transaction's
+own unread appends to a key are contiguous, so it can skip them and never reaches itself.
 
-Example: the unread appends 0, 1, 2 are by A, B, C. A reader R gets one edge, to up + 0. If B is a reader too, it gets edges to down + 0
-(reaching A) and up + 2 (reaching C).
+Example: the unread appends 0, 1, 2 are by A, B, C. A reader R gets one edge, to up_ladder + 0. If B is a reader too, it gets edges to
+down_ladder + 0 (reaching A) and up_ladder + 2 (reaching C).
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ WW, WR, RW = 0, 1, 2
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _add_edge(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[no-untyped-def]
-    """Store the edge s -> t of kind k unless it is a self-loop or real time implies it. Return the new number of edges."""
+    """Store the edge s -> t unless it is a self-loop or real time implies it. Return the new number of edges."""
     if s == t or ret[s] < call[t]:
         return edges
     source[edges], target[edges], kind[edges] = s, t, k
@@ -33,7 +34,7 @@ def _add_edge(source, target, kind, edges, s, t, k, call, ret):  # type: ignore[
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _own_unread_range(t, k, first, size, f, key, place):  # type: ignore[no-untyped-def]
-    """Return the first and last index in `listed` of t's own unread appends to key k, or (-1, -1) if it has none."""
+    """Return the first and last index in `unread_appends` of t's own unread appends to key k, or (-1, -1) if it has none."""
     low = high = -1
     for m in range(first[t], first[t] + size[t]):
         if f[m] == APPEND and key[m] == k and place[m] <= -2:
@@ -50,9 +51,11 @@ def _link_to_unread(t, k, edge_kind, row, edges, source, target, kind, up, down,
     if begin[k] == begin[k + 1]:
         return edges
     low, high = _own_unread_range(t, k, first, size, f, key, place)
+    # With no appends of its own, t enters the upward ladder at the bottom and so reaches all writers.
     if low < 0:
         source[edges], target[edges], kind[edges] = t, up + begin[k], edge_kind
         return edges + 1
+    # Otherwise it enters the ladders just below and just above its own appends.
     if low > begin[k]:
         source[edges], target[edges], kind[edges] = t, down + low - 1, edge_kind
         edges += 1
@@ -88,6 +91,7 @@ def fill_graph(call, ret, row, length, owner, committed, bad, offset, placed, be
                 source[edges], target[edges], kind[edges] = up + j - 1, up + j, WW
                 source[edges + 1], target[edges + 1], kind[edges + 1] = down + j, down + j - 1, WW
                 edges += 2
+    # wr and rw edges, from each committed read of a good key.
     for t in range(count):
         if not committed[t]:
             continue
@@ -95,7 +99,7 @@ def fill_graph(call, ret, row, length, owner, committed, bad, offset, placed, be
             k = key[m]
             if f[m] != READ or length[m] < 0 or bad[k]:
                 continue
-            # The read is a prefix of the order, so it saw placed[at - 1] last and missed placed[at].
+            # The read is a prefix of the order, so it saw everything before ordered_appends[first_missed].
             at = offset[k] + length[m]
             if length[m] > 0:
                 edges = _add_edge(source, target, kind, edges, owner[placed[at - 1]], t, WR, call, ret)
@@ -108,7 +112,7 @@ def fill_graph(call, ret, row, length, owner, committed, bad, offset, placed, be
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _record_edge(found, recorded, component, s, t, kind, before, element, at):  # type: ignore[no-untyped-def]
-    """Store an edge if it lies inside a component and `found` has room. Return the number of such edges, stored or not."""
+    """Store an edge if it lies inside a component and `rows` has room. Return the number of such edges, stored or not."""
     if s == t or component[s] != component[t]:
         return recorded
     if recorded < len(found):
@@ -119,14 +123,17 @@ def _record_edge(found, recorded, component, s, t, kind, before, element, at):  
 
 @njit(cache=True, nogil=True)
 def collect_cycle_edges(row, length, owner, committed, bad, offset, placed, begin, listed, component, cyclic, near, most, found):  # type: ignore[no-untyped-def]
-    """Write the edges of good keys that lie inside components to `found`, and return their number.
+    """Write the edges of good keys that lie inside components to `rows`, and return their number.
 
     A row is (from, to, kind, the previous append or -1, the append that shows the edge, a tie-breaker within its kind and key). If the
-    result exceeds len(found), call again with a larger array. If `near` is 0 and there are more than `most` pairs of readers and unread
-    appends, return -1. A positive `near` keeps only nearby appends, as in dependencies.py.
+    result exceeds len(rows), call again with a larger array.
+
+    If `nearby_count` is 0, each reader of a last version gets an edge to every unread append; the result is -1 if that makes more than
+    `max_pairs` pairs. A positive `nearby_count` keeps only the first appends and those near the reader, as in dependencies.py.
     """
     first, size, f, key, _ = row
     recorded = pairs = 0
+    # ww edges. The tie-breaker is the later append's position, with the unread appends counted after the ordered ones.
     for k in range(len(bad)):
         if bad[k] or offset[k] == offset[k + 1]:
             continue
@@ -137,6 +144,7 @@ def collect_cycle_edges(row, length, owner, committed, bad, offset, placed, begi
         for j in range(begin[k], begin[k + 1]):
             at = offset[k + 1] - offset[k] + j - begin[k]
             recorded = _record_edge(found, recorded, component, owner[a], owner[listed[j]], WW, a, listed[j], at)
+    # wr and rw edges. The tie-breaker is the read's micro-op.
     for t in range(len(first)):
         if not cyclic[t] or not committed[t]:
             continue
@@ -144,6 +152,8 @@ def collect_cycle_edges(row, length, owner, committed, bad, offset, placed, begi
             k = key[m]
             if f[m] != READ or length[m] < 0 or bad[k]:
                 continue
+            # The read is a prefix of the order: `a` is the last append that it saw, and `at` the index of the first that it
+            # missed.
             at = offset[k] + length[m]
             a = placed[at - 1] if length[m] > 0 else np.int32(-1)
             if a >= 0:
@@ -151,11 +161,14 @@ def collect_cycle_edges(row, length, owner, committed, bad, offset, placed, begi
             if at < offset[k + 1]:
                 recorded = _record_edge(found, recorded, component, t, owner[placed[at]], RW, a, placed[at], m)
             else:
+                # It read the last version. Each edge needs its own evidence, so the ladders cannot be used here.
                 low, end = begin[k], begin[k + 1]
                 pairs += end - low
                 if near == 0 and pairs > most:
                     return -1
-                head_end, window_start = end, end  # take low..skip and on..end: all, or the first `near` and those around the reader
+                # Edges go to the ranges low..head_end and window_start..end. Without a limit, the first range covers
+                # everything.
+                head_end, window_start = end, end
                 if near > 0:
                     place = low
                     upper = end

@@ -1,15 +1,18 @@
 """Search for an order of a component's start and commit events that satisfies a snapshot model, or show that none exists.
 
+A "tie" is a set of transactions with unread appends to one key. A snapshot model forbids them to overlap, but their order is unknown. A
+refutation is a list of "lines", like those of a proof: each line shows that one order of two tied transactions would close a cycle.
+
 Idea: split each transaction into a start and a commit. A ww, wr, process or real-time edge leads from a commit to a start, and an rw edge
-from a start to a commit. The events can be ordered if and only if (ww ∪ wr ∪ order) ; rw? is acyclic (checkers/serial/event_graph.py). Two
-transactions with unread appends to one key must not overlap, but their order is unknown. If b's start already reaches a's commit, a cannot
+from a start to a commit. The events can be ordered if and only if every cycle of transactions has two adjacent rw edges, that is, if (ww ∪
+wr ∪ order) ; rw? is acyclic (checkers/serial/event_graph.py). Now let a and b be tied. If b's start already reaches a's commit, a cannot
 come first, so b must.
 
 Invariant: every edge in the graph holds in every valid order. A path from a start to a commit never has two adjacent rw edges, so the model
 always forbids the cycle that it closes.
 
-Example: A and B both append to x unread, and A -rw-> B and B -rw-> A on other keys. Each starts before the other commits, so neither can
-come first, and snapshot isolation is refuted.
+Example: A and B both append to x, and nobody reads those appends. On other keys, A -rw-> B and B -rw-> A. Each starts before the other
+commits, so neither can come first, and snapshot isolation is refuted.
 """
 
 from __future__ import annotations
@@ -40,10 +43,12 @@ class RefutationLine(NamedTuple):
 
 
 class EventGraph:
-    """The graph of the starts (2i) and commits (2i + 1) of a component's transactions.
+    """The graph of the starts (2i) and commits (2i + 1) of a component's transactions, where i is an index into `members`.
 
     `order` is the order that counts besides dependencies: "", "process" or "realtime".
 
+    numbers     per index: the transaction's number; `index_of` is the inverse
+    kinds       (from, to) as transaction numbers -> the kind of that dependency
     successors  per event or helper vertex: the events that must follow it
     priority    per vertex: its preferred position in a topological sort
     lines       the refutation, once one is found
@@ -53,6 +58,7 @@ class EventGraph:
         self.index_of = {number: i for i, number in enumerate(members)}
         self.numbers, self.kinds, self.order_kind = members, dict[tuple[int, int], int](), PROCESS if order == "process" else REALTIME
         self.lines: list[RefutationLine] = []
+        # Each start precedes its own commit.
         self.successors: list[list[int]] = [[event + 1] if event % 2 == 0 else [] for event in range(2 * len(members))]
         self.priority = [2 * txns[number].call + commits for number in members for commits in (0, 1)]
         for number in members:
@@ -73,6 +79,8 @@ class EventGraph:
         frontier: dict[int, int] = {}
         for _, begins, txn in sorted(events, key=lambda event: event[0]):
             line, place = txn.process if by_process else 0, 2 * self.index_of[txn.number]
+            # The newest helper of a timeline follows all its commits so far. An invocation follows that helper, and a
+            # completion adds a new one.
             if begins and line in frontier:
                 self.successors[frontier[line]].append(place)
             elif not begins:
@@ -87,6 +95,7 @@ class EventGraph:
     def can_order(self, ties: Sequence[Sequence[int]]) -> bool:
         """Return whether an order was found in which the transactions of each tie do not overlap. False is not a refutation."""
         tied = [[self.index_of[number] for number in tie] for tie in ties]
+        # Try the cheap guess first. If it fails, add the orders that are forced and guess once more.
         return self._try_commit_order(tied) or (self._add_forced_orders(tied) and self._try_commit_order(tied))
 
     def _try_commit_order(self, ties: Sequence[Sequence[int]]) -> bool:
@@ -96,6 +105,7 @@ class EventGraph:
             return False
         out = [list(targets) for targets in self.successors]
         for tie in ties:
+            # Each transaction of the tie must commit before the next one starts.
             for first, second in pairwise(sorted(tie, key=lambda one: place[2 * one + 1])):
                 out[2 * first + 1].append(2 * second)
         return self._sort_topologically(out) is not None
@@ -112,6 +122,7 @@ class EventGraph:
         while changed:
             changed = False
             for pair in list(pairs):
+                # A pair costs two searches, each of which may follow every edge.
                 work += 2 * edges
                 if work > MAX_EDGE_VISITS:
                     return False
@@ -159,6 +170,7 @@ class EventGraph:
             if event >= 2 * len(self.numbers):  # a helper node
                 by_order = True
                 continue
+            # Going from a start to its own commit stays within one transaction, and is not a step of the cycle.
             if event // 2 != previous // 2:
                 pair = self.numbers[previous // 2], self.numbers[event // 2]
                 kind = self.kinds.get(pair, ASSUMED)
@@ -194,6 +206,7 @@ def _select_needed_lines(known: Sequence[RefutationLine], last: Sequence[Refutat
     wanted = {(line.first, line.second) for line in last}
     kept = list(last)
     used = {(source, target) for line in last for source, kind, target in line.steps if kind == ASSUMED} - wanted
+    # A line relies only on earlier ones, so one backward pass collects all that are needed.
     for line in reversed(known):
         if (line.second, line.first) in used:  # this line established that order
             kept.insert(0, line)

@@ -1,15 +1,17 @@
 """The fast path: check a large history as arrays, and apply the plain Python rules only to the ops that matter.
 
-Most histories are valid, and plain Python takes seconds for 100,000 transactions. In invalid ones, only a few keys and components matter.
+The "plain rules" are versions.py, phenomena.py and dependencies.py, which work on objects and take seconds for 100,000 transactions. Most
+histories are valid, and in invalid ones only a few keys and components matter.
 
 A key is "good" if all its committed reads are prefixes of one list and each element has one committed writer; otherwise it is "bad". For
-good keys the kernels give the same results as the plain rules (versions.py, phenomena.py, dependencies.py). The tests compare both paths.
+good keys the kernels give the same results as the plain rules. The tests compare both paths.
+
 Nothing is missed, because:
 
 1. The plain rules check each transaction in which a kernel sees a deviation, and each bad key. For good keys, only intermediate reads and
 lost updates remain, which the kernels count exactly.
-2. One pass decides whether dependencies and real time form a cycle (graph_kernels.py). If not, no read is fractured, and no update is lost
-unless a transaction read its own append before making it, since both would close a cycle.
+2. One pass decides whether dependencies and real time form a cycle (graph_kernels.py). Fractured reads and lost updates close a cycle, so
+without one there are none. The exception is a lost update in which a transaction read its own append before making it.
 3. Otherwise each component is searched for cycles as usual. A fractured read or lost update lies within one component.
 """
 
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
     Flags = NDArray[np.bool_]
 
 MAX_EDGES = 30_000_000  # inside components; more would not fit in memory as Python objects
+# The micro-ops of two appends of the same element to a key.
 RepeatedAppend = tuple[int, int]
 
 
@@ -61,7 +64,11 @@ class VersionOrders(NamedTuple):
 
 
 class Suspects(NamedTuple):
-    """`odd`: the transactions that the plain rules must check. `half`: (writer, reader, key) of each intermediate read of a good key."""
+    """What the kernels found without a cycle search.
+
+    odd   the transactions that may contradict themselves, which the plain rules must check
+    half  (writer, reader, key) of each intermediate read (G1b) of a good key
+    """
 
     odd: Ints
     half: Ints
@@ -90,20 +97,24 @@ def infer_version_orders(lists: ListArrays) -> VersionOrders | RepeatedAppend:
     committed = np.zeros(len(lists.call), np.bool_)
     reads = (lists.start, lists.length, lists.elements)
     kernels.mark_committed(lists.outcome, *row, lists.value, *reads, owner, table, committed, keys)
+    # A key's longest read is its version order, provided that all its other reads are prefixes of that one.
     best, bad = np.full(keys, -1, np.int64), np.zeros(keys, np.bool_)
     observed = kernels.find_longest_reads(lists.outcome, *row, lists.length, committed, best)
     kernels.mark_conflicting_keys(*row, *reads, committed, best, bad)
+    # Reserve a slot for each element of each longest read, and look up the append that wrote it.
     offset = np.zeros(keys + 1, np.int64)
     np.cumsum(np.where(best >= 0, lists.length[best], 0), out=offset[1:])
     placed, place = np.empty(offset[-1], np.int32), np.full(count, -1, np.int32)
 
     def order(low: int, high: int) -> None:  # safe in parallel: no two keys share an append
+        # low..high is a range of slots. Take the keys whose first slot lies in it, so that each key belongs to one part.
         key_range = slice(*np.searchsorted(offset[:-1], (low, high)))
         kernels.fill_version_orders(
             lists.key, lists.value, *reads, owner, committed, table, best[key_range], bad[key_range], offset[key_range], placed, place
         )
 
     run_in_parts(order, len(placed))
+    # The committed appends that got no slot were never read. Count them per key, then list them.
     begin = np.zeros(keys + 1, np.int64)
     kernels.count_unread(*row, committed, bad, place, begin[1:])
     np.cumsum(begin, out=begin)
@@ -127,7 +138,7 @@ def find_suspects(lists: ListArrays, orders: VersionOrders) -> Suspects:
 
 
 def build_dependency_graph(lists: ListArrays, orders: VersionOrders, others: Sequence[tuple[int, int, int]]) -> Graph:
-    """Build the dependency graph. `others` are the edges (from, to, kind) of the bad keys."""
+    """Build the dependency graph. `bad_key_edges` are (from, to, kind), as inferred by the plain rules."""
     import numpy as np
 
     from splitbrain.checkers.list_append import edge_kernels
@@ -139,6 +150,7 @@ def build_dependency_graph(lists: ListArrays, orders: VersionOrders, others: Seq
         lists.call, lists.ret, row, lists.length, orders.owner, orders.committed, orders.bad, orders.offset, orders.placed,
         orders.begin, orders.listed, source, target, kind,
     )  # fmt: skip
+    # Like the kernel, leave out self-loops and edges that real time implies.
     for s, t, edge_kind in others:
         if s != t and lists.ret[s] >= lists.call[t]:
             source[edges], target[edges], kind[edges] = s, t, edge_kind
@@ -149,8 +161,8 @@ def build_dependency_graph(lists: ListArrays, orders: VersionOrders, others: Seq
 class CycleEdges(NamedTuple):
     """The edges inside components, one per pair of transactions, sorted by source and target.
 
-    A row is (from, to, kind, the previous append or -1, the append that shows the edge). For an edge of a bad key, the last column is -1 -
-    its index in `others`. `near` is set if only nearby unread appends got edges (dependencies.py).
+    A row is (from, to, kind, the previous append or -1, the append that shows the edge). For edge i in the list of the bad keys' edges, the
+    last column is -1 - i. `near` is set if only nearby unread appends got edges (dependencies.py).
     """
 
     rows: Ints
@@ -162,8 +174,8 @@ def find_cycle_edges(
 ) -> CycleEdges | None:
     """Return the edges inside components with their evidence, or None if there are too many.
 
-    Each pair of transactions keeps its first edge by kind, key and position, as in the plain rules. `others` are the edges of bad keys in
-    the plain rules' order, and `ranks` the ranks of their keys.
+    Each pair of transactions keeps its first edge by kind, key and position, as in the plain rules. `bad_key_edges` must be in the plain
+    rules' order. `bad_key_ranks` gives, for each of them, its key's position in order of first use.
     """
     import numpy as np
 
@@ -186,6 +198,7 @@ def find_cycle_edges(
             return None
     found = found[:recorded]
     rank = lists.rank[lists.key[found[:, 4]]]
+    # Add the edges of bad keys that lie inside a component, in the same row format.
     if others:
         more = np.array([(s, t, kind, -1, -1 - i, i) for i, (s, t, kind) in enumerate(others)], np.int64)
         inside = (more[:, 0] != more[:, 1]) & (parts.component[more[:, 0]] == parts.component[more[:, 1]])

@@ -1,8 +1,11 @@
 """Build the verdict of the fast path, applying the plain Python rules only to the transactions and keys that matter.
 
 Counting works on arrays, but explanations need transaction objects, so the few that are needed are created here. fast.py finds them, and
-defines good and bad keys. When a key is checked by the plain rules, all transactions that use it are included, so each rule gets the same
-input as on the plain path.
+defines the plain rules and good and bad keys. When a key is checked by the plain rules, all transactions that use it are included, so each
+rule gets the same input as on the plain path.
+
+A key's "rank" is its position in order of first use; sorting by it gives the order in which the plain rules report. A "tie" is a key with
+the transactions whose appends to it were never read (unordered.py).
 """
 
 from __future__ import annotations
@@ -98,11 +101,13 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
         versions = _build_versions(lists, orders, bad_keys, txns)
         if versions is None:
             return None
+        # versions.keys is in order of first use, so its keys line up with the sorted ranks of the bad keys.
         ranks = {names: rank for rank, names in enumerate(versions.keys)}
         rank_of = dict(zip(ranks, sorted(lists.rank[bad_keys].tolist()), strict=True))
         tied = [(rank_of[tie[0]], tie) for tie in find_ties(versions)]
         others = [(*edge, rank_of[key.name]) for key in versions.keys.values() for edge in infer_key_edges(versions, key)]
     bad_key_edges = [(first.number, second.number, why.kind) for first, second, why, _ in others]
+    # Test for cycles and look for suspects in parallel. Components are needed only if there is a cycle.
     graph, suspects = run_both(
         lambda: _build_graph_if_cyclic(lists, orders, bad_key_edges), lambda: find_suspects(lists, orders), len(lists.call)
     )
@@ -125,6 +130,8 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
     decided, undecided = DECIDED_MODELS, ""
     if edges is not None and components is not None:
         refuted: Refutation | None = None
+        # If some rw edges were skipped, only the models that ignore rw edges are decided. Otherwise a snapshot model that
+        # allows the cycles may still depend on the order of unread appends.
         if edges.near:
             decided, undecided = DECIDED_WITHOUT_RW, TOO_MANY_PAIRS_REASON
         elif found and not (violated := ruled_out(counts)) >= SNAPSHOT_MODELS:
@@ -134,6 +141,7 @@ def check_list_arrays(lists: ListArrays, expected: str) -> Verdict | None:
             )
             if unsettled is not None:
                 decided, undecided = DECIDED_MODELS - unsettled.models, unsettled.reason if expected in unsettled.models else ""
+        # Decode evidence and build transaction objects only for the steps that will be reported.
         wanted = {(source, target) for cycle in select_cycles(found) for source, _, target in cycle.steps} | (
             refuted.edges if refuted else set()
         )
@@ -230,6 +238,7 @@ def _find_phenomena(
     lost = _find_lost_updates(lists, orders, suspects, components)
     by_key: list[tuple[int, Finding]] = []
     fractured_findings: list[Finding] = []
+    # A fractured read spans several keys. For a reader of a bad key, the plain rules therefore need its good keys too.
     mops = [m for r in mixed for m in range(lists.first[r], lists.first[r] + lists.size[r]) if not lists.f[m]]
     if len(bad_keys):
         versions = _build_versions(lists, orders, np.union1d(bad_keys, lists.key[np.array(mops, np.int64)]), txns)
@@ -244,6 +253,7 @@ def _find_phenomena(
     counts.update({"G1b": len(suspects.half), "lost-update": len(lost), "fractured-read": len(fractured_pairs)})
     by_key += _report_intermediate_reads(lists, orders, suspects, txns) + _report_lost_updates(lists, orders, lost, txns)
     by_key.sort(key=lambda pair: pair[0])  # by key in order of first use, as in the plain rules
+    # The unary plus drops the types whose count is zero.
     return +counts, [
         *findings,
         *(one for _, one in by_key),
@@ -338,11 +348,14 @@ def _find_lost_updates(
 
     if components is None and not len(suspects.odd):
         return []
+    # With a suspect transaction, a lost update need not lie on a cycle, so all transactions are examined.
     marked = np.ones(len(lists.call), np.bool_) if components is None or len(suspects.odd) else components.cyclic
     found = np.empty((len(lists.f), 3), np.int64)
     recorded = collect_read_then_append(
         lists.first, lists.size, lists.f, lists.key, lists.length, orders.committed, orders.bad, marked, found
     )
+    # Sort by (key, length read, transaction), and split wherever the key or the length changes. Each part read one
+    # version.
     rows = found[:recorded][np.lexsort((found[:recorded, 2], found[:recorded, 1], found[:recorded, 0]))]
     ends = np.flatnonzero((rows[1:, :2] != rows[:-1, :2]).any(axis=1)) + 1
     return [(int(part[0, 0]), part[:, 2]) for part in np.split(rows, ends) if len(part) > 1]

@@ -41,6 +41,7 @@ def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:
     found, lost = AtEnd("appends"), dict[Hashable, dict[Hashable, tuple[int, int]]]()
     for key, by_node in final_reads.items():
         if by_node.keys() == read:
+            # Only an append that was acknowledged before the key's final reads began must appear in them.
             required = [element for element, (_, acknowledged) in appended.get(key, {}).items() if acknowledged < first[key]]
             if gone := found.add(required, by_node, [*read, *context.nodes]):
                 lost[key] = {element: appended[key][element] for element in gone}
@@ -49,7 +50,7 @@ def count_lost_appends(history: History, context: CheckContext) -> list[AtEnd]:
 
 
 def _select_calls(history: History, start: int) -> list[Call]:
-    """Return the transactions. For a long run, return only those that touch a key used at or after the time `start`."""
+    """Return the transactions. For a long run, return only those that touch a key used in the final phase."""
     txns = history.txns
     if txns is None or history.lines is None:
         return list(history.calls())
@@ -58,6 +59,7 @@ def _select_calls(history: History, start: int) -> list[Call]:
     late = history.outline.time[txns.call] >= start
     keys = {key for first, size in zip(txns.first[late], txns.size[late], strict=True) for key in txns.key[first : first + size].tolist()}
     uses = np.flatnonzero(np.isin(txns.key, list(keys)))
+    # A transaction uses one of the keys if some listed micro-op falls between its first and its last.
     chosen = (np.searchsorted(uses, txns.first + txns.size) > np.searchsorted(uses, txns.first)) & (txns.done >= 0)
     return list(map(Call, txns.ops(txns.call[chosen]), txns.ops(txns.done[chosen])))
 

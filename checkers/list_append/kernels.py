@@ -2,12 +2,23 @@
 
 A million transactions have some ten million such facts, and plain Python processes half a million per second.
 
-A key is marked `bad` if its reads contradict each other, or contain an element twice, an element without a writer, or one whose writer did
-not commit. The plain Python rules check those keys. Invariant for all other keys: every committed read is a prefix of the longest one, so
-its length alone says what it saw.
+A key is "bad" if its reads contradict each other, or contain an element twice, an element without a writer, or one whose writer did not
+commit. The plain Python rules (phenomena.py, dependencies.py) check those keys. Invariant for all other, "good" keys: every committed read
+is a prefix of the longest one, so its length alone says what it saw.
 
-`ListArrays` in arrays.py and `Orders` in fast.py describe the arrays. t is a transaction, m a micro-op, a an append and k a key. `table` is
-a hash table with linear probing from (key, element) to the append's micro-op; -1 marks a free slot.
+t is a transaction, m a micro-op, a an append (as a micro-op index) and k a key. The arrays are fields of `ListArrays` in arrays.py and
+`VersionOrders` in fast.py:
+
+    txn_first_mop, txn_mop_count     per transaction: its range of micro-ops
+    mop_kind, mop_key, mop_value     per micro-op: READ or APPEND, its key, and for an append its element
+    mop_txn                          per micro-op: its transaction
+    read_start, read_length          per read: its slice of `elements`; the length is -1 if the result is unknown
+    is_final_append                  per append: whether it is its transaction's last append to the key
+    longest_read, is_bad_key         per key: the micro-op of its longest read, or -1; whether it is bad
+    order_offset, ordered_appends    key k's appends in version order, starting at ordered_appends[order_offset[k]]
+    unread_offset, unread_appends    in the same layout: its committed appends that nobody read
+    append_position                  per append: its position in the version order, or -2 - its index in `unread_appends`, or -1
+    append_table                     a hash table with linear probing from (key, element) to the append; -1 marks a free slot
 """
 
 from __future__ import annotations
@@ -25,6 +36,8 @@ MAX_MOPS = 64  # transactions with more micro-ops are left to the plain rules
 @njit(cache=True, nogil=True, _nrt=False)
 def _hash_slot(table, key, value):  # type: ignore[no-untyped-def]
     """Return the first hash slot for an append. Consecutive elements of a key get adjacent slots."""
+    # Hash the key with all but the low 5 bits of the element, and add those bits afterwards. Runs of 32 elements then
+    # stay together in memory.
     block = (np.uint64(key) * np.uint64(0x9E3779B97F4A7C15)) ^ (np.uint64(value >> 5) * np.uint64(0xC2B2AE3D27D4EB4F))
     block = (block ^ (block >> np.uint64(29))) * np.uint64(0xBF58476D1CE4E5B9)
     return np.int64(((block >> np.uint64(20)) + np.uint64(value & 31)) & np.uint64(len(table) - 1))
@@ -63,9 +76,9 @@ def normalize_reads(outcome, first, size, f, key, length, rank):  # type: ignore
 
 @njit(cache=True, nogil=True)
 def index_appends(first, size, f, key, value, owner, final, table, last):  # type: ignore[no-untyped-def]
-    """Fill `owner`, `final` and `table`. Return the first two appends of the same element to a key, or (-1, -1).
+    """Fill `mop_txn`, `is_final_append` and `append_table`. Return the first two appends of the same element to a key, or (-1, -1).
 
-    `last` is scratch space for each key's latest append so far.
+    `latest_append` is scratch space for each key's latest append so far.
     """
     for t in range(len(first)):
         for m in range(first[t], first[t] + size[t]):
@@ -80,6 +93,7 @@ def index_appends(first, size, f, key, value, owner, final, table, last):  # typ
                     return a, m
                 slot = (slot + 1) & (len(table) - 1)
             table[slot] = m
+            # An append is final until its transaction appends to the same key again.
             if last[k] >= 0 and owner[last[k]] == t:
                 final[last[k]] = False
             final[m] = True
@@ -105,6 +119,7 @@ def mark_committed(outcome, first, size, f, key, value, start, length, elements,
     if not has_info_txn.any():
         return
     at = 0
+    # Breadth first from the ok transactions. A newly committed writer is queued, because its reads now count too.
     while at < count:
         t = waiting[at]
         at += 1
@@ -125,7 +140,7 @@ def mark_committed(outcome, first, size, f, key, value, start, length, elements,
 
 @njit(cache=True, nogil=True)
 def find_longest_reads(outcome, first, size, f, key, length, committed, best):  # type: ignore[no-untyped-def]
-    """Fill `best` with each key's first longest committed read. Return whether an ok transaction read anything."""
+    """Fill `longest_read` with each key's first longest committed read. Return whether an ok transaction read anything."""
     observed = False
     for t in range(len(first)):
         if not committed[t]:
@@ -157,13 +172,17 @@ def mark_conflicting_keys(first, size, f, key, start, length, elements, committe
 
 @njit(cache=True, nogil=True)
 def fill_version_orders(key, value, start, length, elements, owner, committed, table, best, bad, offset, placed, place):  # type: ignore[no-untyped-def]
-    """Fill `placed` and `place` from each key's longest read. Mark the key as bad if an element is repeated or has no committed writer."""
+    """Fill `ordered_appends` and `append_position` from each key's longest read.
+
+    Mark the key as bad if an element is repeated or has no committed writer. The per-key arrays may be slices that cover only some keys.
+    """
     for k in range(len(best)):
         m = best[k]
         if m < 0:
             continue
         for j in range(length[m]):
             a = _find_append(table, key, value, key[m], elements[start[m] + j])
+            # The element was never appended, or its writer did not commit, or it already occurred in this read.
             if a < 0 or not committed[owner[a]] or place[a] >= 0:
                 bad[k] = True
                 break
@@ -173,7 +192,7 @@ def fill_version_orders(key, value, start, length, elements, owner, committed, t
 
 @njit(cache=True, nogil=True)
 def list_unread(first, size, f, key, committed, bad, place, begin, listed):  # type: ignore[no-untyped-def]
-    """Fill `listed` with each good key's unread committed appends in history order, and set their `place` to -2 - the index there."""
+    """Fill `unread_appends` with each good key's unread committed appends in history order, and set their `append_position`."""
     at = begin[:-1].copy()
     for t in range(len(first)):
         if not committed[t]:
@@ -187,7 +206,7 @@ def list_unread(first, size, f, key, committed, bad, place, begin, listed):  # t
 
 @njit(cache=True, nogil=True)
 def count_unread(first, size, f, key, committed, bad, place, count):  # type: ignore[no-untyped-def]
-    """Fill `count` with the number of unread committed appends of each good key."""
+    """Fill `unread_count` with the number of unread committed appends of each good key."""
     for t in range(len(first)):
         if committed[t]:
             for m in range(first[t], first[t] + size[t]):
@@ -210,6 +229,7 @@ def _is_internally_consistent(begin, m, f, key, value, start, length, elements):
                 return False
     if before < 0:
         return True
+    # The rest of the list must be exactly what the previous read returned.
     if length[before] + own != length[m]:
         return False
     if start[before] != start[m]:
@@ -223,9 +243,9 @@ def _is_internally_consistent(begin, m, f, key, value, start, length, elements):
 def mark_suspects(  # type: ignore[no-untyped-def]
     outcome, committed, first, size, f, key, value, start, length, elements, owner, final, bad, offset, placed, place, odd, half
 ):
-    """Mark in `odd` the transactions that the plain rules must check for internal, future-read and duplicate-elements.
+    """Mark in `is_suspect` the transactions that the plain rules must check for internal, future-read and duplicate-elements.
 
-    Store (writer, reader, key) of each intermediate read of a good key in `half`, and return their number.
+    Store (writer, reader, key) of each intermediate read of a good key in `intermediate_reads`, and return their number.
     """
     recorded = 0
     for t in range(len(first)):
@@ -233,6 +253,7 @@ def mark_suspects(  # type: ignore[no-untyped-def]
         for m in range(begin, end):
             if outcome[t] == FAIL or f[m] != READ or length[m] < 0:
                 continue
+            # The tests below need a good key and known results for all reads, and are quadratic in the transaction's size.
             if outcome[t] == INFO or bad[key[m]] or size[t] > MAX_MOPS:
                 odd[t] = True
             elif not odd[t]:
@@ -247,6 +268,7 @@ def mark_suspects(  # type: ignore[no-untyped-def]
             a = placed[offset[key[m]] + length[m] - 1]
             if final[a] or owner[a] == t:
                 continue
+            # Report each version once, even if the transaction read it several times.
             already_recorded = False
             for i in range(begin, m):
                 already_recorded = already_recorded or (f[i] == READ and key[i] == key[m] and length[i] == length[m])
@@ -258,7 +280,7 @@ def mark_suspects(  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def collect_read_then_append(first, size, f, key, length, committed, bad, cyclic, found):  # type: ignore[no-untyped-def]
-    """Store (key, length read, transaction) for each committed transaction in `cyclic` that read a good key first and then appended to it.
+    """Store (key, length read, transaction) for each committed candidate that first read a good key and then appended to it.
 
     Return the number of rows. Two rows with the same key and length are a lost update.
     """
@@ -288,6 +310,7 @@ def _misses_append(reader, w, visible_key, first, size, f, key, length, place): 
         if f[b] != APPEND or key[b] == visible_key:
             continue
         for m in range(first[reader], first[reader] + size[reader]):
+            # A read of length n contains exactly the appends at positions 0 to n - 1.
             if f[m] == READ and key[m] == key[b] and length[m] >= 0 and not 0 <= place[b] < length[m]:
                 return True
     return False
@@ -295,16 +318,17 @@ def _misses_append(reader, w, visible_key, first, size, f, key, length, place): 
 
 @njit(cache=True, nogil=True)
 def collect_fractured_reads(first, size, f, key, length, owner, bad, committed, cyclic, offset, placed, place, mixed, found):  # type: ignore[no-untyped-def]
-    """Store (writer, reader) for each fractured read by a reader in `cyclic` that read only good keys.
+    """Store (writer, reader) for each fractured read by a reader that is on a cycle and read only good keys.
 
-    Any committed reader of several keys, one of them bad, is marked in `mixed` instead. Return the number of rows, or -1 if `found` is
-    full.
+    Any committed reader of several keys, one of them bad, is marked in `reads_bad_key` instead. Return the number of rows, or -1 if `rows`
+    is full.
     """
     recorded = 0
     examined = np.full(len(first), -1, np.int64)  # per writer: the last reader reported with it
     for t in range(len(first)):
         if not committed[t]:
             continue
+        # Only a transaction that read at least two keys can have seen part of another.
         several, has_bad_key, last_key = False, False, -1
         for m in range(first[t], first[t] + size[t]):
             if f[m] == READ and length[m] >= 0:
@@ -322,6 +346,7 @@ def collect_fractured_reads(first, size, f, key, length, owner, bad, committed, 
             if f[m] != READ:
                 continue
             for j in range(length[m]):
+                # The reader saw the writer of every element in this list, so it must also see their appends to other keys.
                 w = owner[placed[offset[key[m]] + j]]
                 if w == t or size[w] < 2 or examined[w] == t:
                     continue

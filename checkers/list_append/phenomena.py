@@ -28,7 +28,17 @@ from splitbrain.harness.core.op import FAIL, INFO, OK
 
 
 class Finding(NamedTuple):
-    """An anomaly without a cycle. `lists` depends on the type: for example the expected and the actual list, or two conflicting reads."""
+    """An anomaly without a cycle.
+
+    `txns` are in the order in which the message names them. `element` is the element concerned, if there is one. `lists` depends on the
+    type:
+
+        internal            (the expected list or end of the list, the list that was read)
+        dirty-update        ((the failed element,), the longest read)
+        incompatible-order  (the shorter read, the longer read)
+        fractured-read      ((the key in which the writer was seen, its element there), the read that missed the other append)
+        any other           (the list that was read,)
+    """
 
     type: str
     txns: tuple[Txn, ...]
@@ -75,6 +85,7 @@ def _find_internal(txn: Txn) -> Iterator[Finding]:
 
 
 def _find_future_reads(txn: Txn) -> Iterator[Finding]:
+    """Yield the reads of elements that the transaction appends later, by walking its micro-ops backwards."""
     later: dict[Hashable, set[Hashable]] = {}
     reported = set()
     for mop in reversed(txn.mops):
@@ -132,6 +143,8 @@ def _find_intermediate_reads(key: Key) -> Iterator[Finding]:
 
 
 def _find_dirty_updates(versions: Versions, key: Key) -> Iterator[Finding]:
+    # Walk the version order, remembering the latest element of a failed transaction. Writers with unknown outcome leave
+    # it as it is.
     dirty: Hashable = None
     for element in key.order:
         append = key.appends.get(element)
@@ -156,6 +169,7 @@ def _find_incompatible_reads(key: Key) -> Iterator[Finding]:
     for reading in key.readings:
         first.setdefault(reading.elements, reading)
     distinct = sorted(first, key=len)  # stable: of one length, the first read first
+    # "Is a prefix of" is transitive, so it is enough to compare neighbours by length.
     for shorter, longer in pairwise(distinct):
         if longer[: len(shorter)] != shorter:
             yield Finding("incompatible-order", (first[shorter].txn, first[longer].txn), key.name, None, (shorter, longer))
@@ -170,6 +184,7 @@ def _find_lost_updates(key: Key) -> Iterator[Finding]:
             continue
         reported.add(txn.number)
         mops = [mop for mop in txn.mops if mop.key == key.name]
+        # Only a transaction whose first access to the key is a read shows the version that it built on.
         if mops[0].kind != APPEND and mops[0].value is not None and any(mop.kind == APPEND for mop in mops):
             updates.setdefault(mops[0].value, []).append(txn)
     for elements, txns in updates.items():
@@ -200,6 +215,10 @@ def find_fractured_reads(versions: Versions, readers: Container[int] | None = No
 
 
 def _find_missed_append(writer: Txn, readings: Sequence[tuple[Hashable, Reading]], visible: dict[Hashable, Hashable]) -> Finding | None:
+    """Return a fractured read if `readings` miss an append of `writer` to one key, though another key shows that writer.
+
+    `visible` maps each key that shows the writer to the first of its elements there.
+    """
     for mop in writer.mops:
         other = next((key for key in visible if key != mop.key), None)
         if mop.kind != APPEND or other is None:

@@ -45,7 +45,8 @@ class Refutation(NamedTuple):
 
     type    the type of the cycles if they all have the same one, else not-snapshot-isolated
     models  the models that forbid every one of the cycles
-    lines   the last two are the two orders; earlier ones establish the order of other pairs
+    lines   the steps of the argument, each ruling out one order of two transactions. The last two rule out both orders of one pair;
+            earlier ones establish the order of other pairs
     keys    (first, second) of a line -> a key to which both appended
     """
 
@@ -78,12 +79,13 @@ def decide_snapshot_models(
 ) -> SnapshotResult:
     """Decide the snapshot models from the possible orders of tied transactions.
 
-    `groups` are the cyclic components, `following` their dependencies, and `violated` the models that are already ruled out.
+    `components` are the cyclic components, `edges_by_source` their dependencies, and `violated` the models that are already ruled out.
     """
     tied = _split_by_component(groups, ties)
     if not tied:
         return SnapshotResult()
     holding, refuted = frozenset[str](), None
+    # Go from the strongest model down. The first for which every component can be ordered holds, and implies the rest.
     for model, order in SNAPSHOT_ORDERS.items():
         if model in violated:
             continue
@@ -99,6 +101,7 @@ def decide_snapshot_models(
             holding = implied([model])
             break
     undecided = SNAPSHOT_MODELS - violated - holding - (refuted.models if refuted else frozenset())
+    # Name the first two tied transactions as an example in the reason.
     first, second = min(tied.items())[1][0][:2]
     return SnapshotResult(UndecidedModels(undecided, txns[first], txns[second]) if undecided else None, refuted)
 
@@ -119,6 +122,7 @@ def _split_by_component(groups: Sequence[Sequence[int]], ties: Iterable[Tie]) ->
 
 
 def _build_refutation(lines: list[RefutationLine], ties: Iterable[Tie]) -> Refutation:
+    # An assumed order of two appends is a ww edge: max() turns ASSUMED (-1) into WW (0).
     types = {classify_cycle([{"kind": KINDS[max(kind, 0)]} for _, kind, _ in line.steps]) for line in lines}
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}

@@ -1,7 +1,8 @@
 """Explain an anomaly in which no read shows the order of two appends to a key, and either order closes a cycle.
 
-No single cycle shows that such a history is invalid, so the message must cover both orders. The refutation comes from unordered.py: its
-last two lines are the two orders, and earlier lines establish the order of other pairs.
+No single cycle shows that such a history is invalid, so the message must cover both orders. The refutation comes from unordered.py. It is a
+list of "lines", each of which shows that one order of two appends would close a cycle. The last two lines, the "cases", rule out both
+orders of one pair. Earlier lines, the "lemmas", establish the order of other pairs.
 """
 
 from __future__ import annotations

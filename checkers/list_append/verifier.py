@@ -16,6 +16,8 @@ from splitbrain.harness.history.history import History
 
 
 class _Txn(NamedTuple):
+    """A transaction as the history has it. `ret` is None if the outcome is unknown, and each micro-op is [f, key, value]."""
+
     call: int
     ret: int | None
     outcome: str
@@ -42,10 +44,10 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _verify_refutation(anomaly: Anomaly, named: dict[str, _Txn | None], txns: list[_Txn]) -> bool:
-    """Verify a refutation line by line.
+    """Verify a refutation (unordered_explanation.py describes the witness).
 
-    Each line must show that one order of two appends closes a cycle, given the orders that earlier lines established. In the end both
-    orders of some pair must be refuted.
+    Each of its lines must show that one order of two appends closes a cycle, given the orders that earlier lines established. In the end
+    both orders of some pair must be refuted.
     """
     committed, established, types = _find_committed(txns), set[tuple[str, str]](), set[str]()
     for line in anomaly.witness["lines"]:
@@ -58,10 +60,12 @@ def _verify_refutation(anomaly: Anomaly, named: dict[str, _Txn | None], txns: li
         if not (assumed <= {order, *established} and confirmed and is_simple_cycle(edges)):
             return False
         types.add(classify_cycle(edges))
+        # This order is impossible, so later lines may assume the opposite one.
         established.add(order[::-1])
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
     name = min(bases) if len(bases) == 1 else "not-snapshot-isolated"
+    # Snapshot models allow G2-item, so such a cycle refutes nothing.
     return "G2-item" not in bases and any(order[::-1] in established for order in established) and anomaly.type == name + suffix
 
 
@@ -106,6 +110,7 @@ def _find_committed(txns: list[_Txn]) -> list[_Txn]:
 
 
 def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, txns: list[_Txn]) -> bool:
+    """Return whether the history shows this edge from `first` to `second`."""
     assert first is not None and second is not None, "checked by the caller"
     if edge["kind"] == "process":
         return first.process == second.process and first.ret is not None and first.ret < second.call
@@ -116,6 +121,7 @@ def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, 
         return contains_value(_appends(first, key), element) and any(
             read and is_same_value(read[-1], element) for read in _reads(second, key)
         )
+    # For ww and rw, the target appended the element. The rest is checked against the version order, derived anew.
     if not contains_value(_appends(second, key), element):
         return False
     committed = _find_committed(txns)
@@ -129,6 +135,7 @@ def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, 
     before = order[:after] if after < len(order) or unread else None
     if before is None:
         return False
+    # The last committed element before this one is the previous version. For ww, the source must have appended it.
     reached = [other for other in before if contains_value(written, other)]
     if edge["kind"] == "ww":
         return bool(reached) and contains_value(_appends(first, key), reached[-1])
@@ -139,6 +146,7 @@ def _verify_edge(edge: dict[str, Any], first: _Txn | None, second: _Txn | None, 
 
 
 def _verify_phenomenon(anomaly: Anomaly, quoted_txns: list[_Txn], txns: list[_Txn]) -> bool:
+    """Return whether the quoted transactions show an anomaly without a cycle. `Finding` in phenomena.py describes "lists"."""
     key, element, lists = anomaly.witness["key"], anomaly.witness["element"], anomaly.witness["lists"]
     first, last = quoted_txns[0], quoted_txns[-1]
     if anomaly.type != "duplicate-elements" and last not in _find_committed(txns):

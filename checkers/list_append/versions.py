@@ -35,7 +35,13 @@ class Reading(NamedTuple):
 
 
 class Key:
-    """The appends and reads of one key. `order` is its version order; `compatible` is whether all reads are prefixes of the longest."""
+    """The appends and reads of one key.
+
+    appends     element -> the append that wrote it
+    readings    the reads by committed transactions; `longest` is the first longest of them
+    order       the version order: the elements of the longest read, without repetitions
+    compatible  whether all reads are prefixes of the longest
+    """
 
     def __init__(self, name: Hashable) -> None:
         self.name = name
@@ -93,6 +99,7 @@ class Versions:
             before = key.appends.get(mop.value)
             if before is not None and self.repeated is None:
                 self.repeated = (mop.key, mop.value, before.txn.call, txn.call)
+            # The transaction's previous append to this key turns out not to be its final one.
             if mop.key in last:
                 key.appends[last[mop.key]] = Append(txn, False)
             last[mop.key] = mop.value
@@ -117,6 +124,7 @@ class Versions:
             waiting = found
 
     def _mark_committed(self, key: Key, elements: Elements) -> Iterable[Txn]:
+        """Mark the writers of these elements as committed if their outcome is unknown, and yield those newly marked."""
         for element in elements:
             append = key.appends.get(element)
             if append is not None and append.txn.outcome == INFO and not self.committed[append.txn.number]:

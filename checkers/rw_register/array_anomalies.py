@@ -1,11 +1,12 @@
 """Find the anomalies of a large invalid history: kernels select what matters, and the plain Python rules see only that.
 
-The plain rules create an object for each transaction, which takes minutes for a million transactions with one stale read. Nothing is missed
-here, because:
+The "plain rules" are phenomena.py, dependencies.py and fractured.py. They need an object for each transaction, which takes minutes for a
+million transactions with one stale read. Nothing is missed here, because:
 
 1. A cycle of dependencies and real time lies within one component, so only edges inside components become objects.
 2. A phenomenon of one transaction needs only that transaction, and one of a key only the readers of the versions concerned.
-3. The demands of fractured reads form a separate graph with its own components.
+3. Fractured reads are cycles in a separate graph, with its own components. Its edges are wr edges and "demands": the orders between writers
+that read atomic requires (fractured.py).
 
 edge_kernels.py records the same edges in the same order as dependencies.py, so the verdicts are identical; the tests compare them. Whatever
 needs the whole history is left to the caller.
@@ -134,8 +135,8 @@ def check_register_columns(
 ) -> Verdict | None:
     """Return the verdict for a history without a serial order, or None if it needs the plain rules or a complete search.
 
-    `steps` is the input of the failed search for a serial order, and `ended` the positions where it failed. A history of at most `few`
-    transactions is left to the caller, which also decides the other models.
+    `problem` is the input of the failed search for a serial order, and `failed_between` the positions where it failed. A history of at most
+    `few` transactions is left to the caller, which also decides the other models.
     """
     index = _build_index(columns)
     if index is None or len(columns.call) <= few:
@@ -155,6 +156,7 @@ def check_register_columns(
     if searched is None:
         return None
     anomalies = [explain_finding(finding) for finding in select_findings(findings, MAX_SHOWN)]
+    # A cycle's evidence is in the graph that the suffix of its type names.
     by_suffix = {"process": graphs.process, "realtime": graphs.realtime}
     anomalies += [
         explain_cycle(cycle, txns, by_suffix.get(cycle.type.rpartition("-")[2], graphs.always)) for cycle in select_cycles(cycles)
@@ -168,7 +170,11 @@ def check_register_columns(
 
 
 def _decide_open_model(txns: ColumnTxns, expected: str, steps: OrderProblem | None, ended: tuple[int, int]) -> SearchResult | None:
-    """Decide a model that the rules leave open, by a small part that has no order or by an order that nearly respects real time."""
+    """Decide a model that the anomalies found do not rule out, or return None.
+
+    It is violated if a small part of the history has no serial order. It holds if it ignores real time and the whole history has a serial
+    order that nearly respects real time.
+    """
     from splitbrain.checkers.rw_register.compiled import load_compiled_loops
     from splitbrain.checkers.rw_register.local_refutation import refute_locally
 
@@ -234,6 +240,7 @@ def _find_phenomena(columns: TxnColumns, index: VersionIndex, txns: ColumnTxns) 
         index.shown, index.of_txn, index.final, suspect, bad_reads,
     )  # fmt: skip
     findings = [finding for number in np.flatnonzero(suspect).tolist() for finding in find_txn_phenomena(txns[number])]
+    # Build partial keys that hold only the reads of unwritten, aborted or intermediate values, and the writes of those.
     keys: dict[int, Key] = {}
     for number, at in bad_reads[:count].tolist():
         value = columns.element(columns.value[at])
@@ -269,6 +276,7 @@ def _infer_dependencies(columns: TxnColumns, index: VersionIndex, txns: ColumnTx
     """Return the components (None without a cycle) and the edges inside them, or None if there are too many edges."""
     import numpy as np
 
+    # First pass: all edges, but only as (from, to, kind), which is enough to find the components.
     plain = _collect_edge_rows(columns, index, np.empty(0, np.int32), 3)
     if plain is None:
         return None
@@ -276,6 +284,8 @@ def _infer_dependencies(columns: TxnColumns, index: VersionIndex, txns: ColumnTx
     if is_acyclic(graph, columns.call, columns.ret):
         return None, Dependencies({}, {}, {}, [])
     parts = find_components(graph, len(columns.kind), columns.call, columns.ret, index.committed)
+    # Second pass: only the edges inside components, with their evidence. Column 3 says which of the three graphs each
+    # belongs to.
     rows = _collect_edge_rows(columns, index, parts.component, 7)
     if rows is None:
         return None
@@ -293,11 +303,13 @@ def _collect_edge_rows(columns: TxnColumns, index: VersionIndex, component: Int3
     from splitbrain.checkers.rw_register.edge_kernels import collect_edges
 
     call, ret = columns.call, columns.ret
+    # Group the committed final writes by key, twice: in order of invocation, and in order of completion.
     finals = np.flatnonzero(index.kept)
     ranks = index.rank[index.of_key[finals]]
     by_return = finals[np.lexsort((ret[index.of_txn[finals]], ranks))]
     finals = finals[np.argsort(ranks, kind="stable")]
     final_at = np.concatenate(([0], np.cumsum(np.bincount(ranks, minlength=len(index.names)))))
+    # Renumber the processes from 0, so that the kernel can use them as array indices.
     _, process = np.unique(columns.process[call], return_inverse=True)
     starts = len(index.of_txn) + index.names
     found = np.empty((1 << 16 if width > 3 else 2 * len(columns.f) + 1024, width), np.int64)
@@ -361,6 +373,7 @@ def _find_fractured_reads(columns: TxnColumns, index: VersionIndex, txns: Column
     relevant = seen[(seen[:, 1] < 0) | (component[seen[:, 0]] == component[seen[:, 1]])]
     null_fractures: dict[int, FracturedRead] = {}
     ranks = index.rank[columns.key[relevant[:, 3]]]
+    # Sort by reader, then by the writer that it saw. `collect_partial_views` describes the columns.
     for first, other, number, at, other_mop in relevant[
         np.lexsort((relevant[:, 3], ranks, relevant[:, 4], relevant[:, 0], relevant[:, 2]))
     ].tolist():

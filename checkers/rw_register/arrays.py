@@ -36,12 +36,14 @@ def build_problem_from_columns(columns: TxnColumns) -> OrderProblem | None:
         return None
     numbered = int((table >= 0).sum())
     of_key, of_value, of_txn, final = of_key[:numbered], of_value[:numbered], of_txn[:numbered], final[:numbered]
+    # Find the version that each read saw. The per-key scratch arrays are reused.
     stamp[:] = -1
     committed, read_at = np.zeros(txns, np.bool_), np.empty(txns + 1, np.int64)
     read = np.empty(int(columns.size.sum()), np.int64)
     if not resolve_reads(*mops, columns.length, NULL, table, of_key, of_value, of_txn, final, last, stamp, committed, read_at, read):
         return None
     read = read[: read_at[txns]]
+    # A write installs a version only if it is its transaction's last write to the key and that transaction committed.
     kept = final & committed[of_txn]
     versions = numbered + keys
     key, writer, first, latest, chain = (np.empty(versions, np.int64) for _ in range(5))

@@ -50,7 +50,7 @@ class RwRegister(InitialValueOption):
     """Checks transactions on read-write registers.
 
     `consistency` is the promised model; the default is the context's, or strict-serializable. The `*_keys` options are Elle's assumptions
-    about keys.
+    about the version order of each key (version_order.py); `assumed` names those that are switched on.
     """
 
     name: ClassVar[str] = "rw-register"
@@ -97,6 +97,7 @@ class RwRegister(InitialValueOption):
         transactions for the other types.
         """
         expected = self.consistency or model_named(context.expected or STRICT_SERIALIZABLE)
+        # Try the array paths first. They need real time, and an initial value that the integer columns can represent.
         if not history.by_sessions and (self.initial is None or type(self.initial) is int):
             normalized = history if self.initial is None else _replace_initial(history, self.initial)
             if (first := try_serial_order(normalized)).facts is not None:
@@ -119,6 +120,7 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
     """Check the transactions with all rules and return the verdict. With `by_sessions`, positions say nothing about real time."""
     timed = txns
     if by_sessions:
+        # Without completions, no real-time edge can be inferred.
         txns = [txn._replace(ret=NEVER) for txn in txns]
     versions = Versions(txns)
     outcomes = Counter(txn.outcome for txn in txns)
@@ -142,6 +144,7 @@ def check_register_txns(txns: Sequence[Txn], expected: str, assumed: Sequence[st
         return Verdict("unknown", reason="no transaction that read anything succeeded, so nothing was observed", facts=facts)
     violated = ruled_out(counts)
     outcome = run_complete_searches(timed, expected, violated, assumed, by_sessions=by_sessions)
+    # The searches may find a type that the rules have already reported. Keep only the new types.
     new_anomalies = [anomaly for anomaly in outcome.anomalies if anomaly.type not in counts]
     counts.update({type_: count for type_, count in outcome.counts.items() if type_ not in counts})
     decided = DECIDED_BY_CYCLES - NEED_REAL_TIME if by_sessions else DECIDED_BY_CYCLES
@@ -174,6 +177,7 @@ def _format_repeated(versions: Versions) -> str:
 
 
 def _add_cycles(versions: Versions, found: Dependencies, counts: Counter[str], anomalies: list[Anomaly]) -> None:
+    """Add the dependency cycles, contradictory version orders and fractured reads to `counts` and `anomalies`."""
     cycles = find_cycles(versions.txns, versions.committed, found)
     fractured_reads = find_fractured_reads(versions, found.always)
     counts.update(cycle.type for cycle in cycles)

@@ -43,6 +43,7 @@ def problem_to_arrays(steps: OrderProblem) -> OrderProblem:
 
 
 def _load_compiled_module(name: str) -> Any:
+    """Load a private copy of a module and replace each function with a compiled one, so that they also call each other compiled."""
     spec = importlib.util.find_spec(name)
     assert spec is not None and spec.loader is not None
     module = importlib.util.module_from_spec(spec)

@@ -1,8 +1,11 @@
 """Run complete searches to decide the promised model when dependency inference leaves it open.
 
-Anomalies rule models out, but with an unknown version order their absence shows nothing. checkers.serial decides serializability and
-snapshot isolation in three variants each, and checkers.weak_isolation decides causal consistency. Any other model holds if a stronger one
-among those holds. An order found by a search satisfies the user's assumptions about keys only if its model guarantees them.
+Anomalies rule models out, but with an unknown version order their absence shows nothing. A complete search considers every version order.
+checkers.serial decides serializability and snapshot isolation in three variants each, and checkers.weak_isolation decides causal
+consistency. Any other model holds if a stronger one among those holds.
+
+The user may have assumed something about the order of each key's versions (`assumed`; see version_order.py). The searches ignore that. An
+order that they find therefore counts only if its model itself guarantees those assumptions.
 """
 
 from __future__ import annotations
@@ -54,6 +57,7 @@ def run_complete_searches(
             if model == CAUSAL
             else _decide_by_order(txns, model, result, assumed, by_sessions, expected)
         )
+        # Only the reason why the promised model is undecided is reported.
         if model != expected:
             result.undecided = previous_reason
     return result
@@ -106,6 +110,8 @@ def _decide_by_order(
     searched = find_searchable_model(model)
     if searched is None:
         return frozenset()
+    # A large history is tried with the fast heuristic first. Any serial order, even one that bends real time, satisfies
+    # these models.
     if (
         len(txns) > MIN_TXNS_FOR_SLACK
         and searched in UNTIMED_MODELS

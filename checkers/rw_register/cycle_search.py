@@ -1,7 +1,8 @@
 """Search for cycles among register transactions in all three dependency graphs at once.
 
-Edges come from reads, from process order and from real time, and the anomalies of each graph have their own names. The last graph contains
-every edge of the others, so its components, with real time included, contain every cycle.
+The graphs (dependencies.py) hold the edges that always apply, those that also use process order, and those that also use real time. The
+anomalies of each graph have their own names. The last graph contains every edge of the others, so its components, with real time included,
+contain every cycle.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ def find_cycles_in(txns: Sequence[Txn], groups: Sequence[Sequence[int]], rank: S
     reported: list[Cycle] = []
     for members in groups:
         plain = ComponentGraph(txns, members, always, rank)
+        # Equal graphs are passed as the same object, so that none is built or searched twice.
         widened = plain if process is always else ComponentGraph(txns, members, process, rank)
         reported += find_component_cycles(plain, widened, widened if realtime is process else ComponentGraph(txns, members, realtime, rank))
     return reported

@@ -137,7 +137,7 @@ def _infer_claim_edges(versions: Versions, key: Key, claims: Iterable[OrderClaim
 
 
 def _infer_initial_rw_edges(key: Key, later: set[Hashable]) -> Iterator[Edge]:
-    """Yield rw edges from the readers of null to the writers of the versions that are not in `later`.
+    """Yield rw edges from the readers of null to the writers of the versions that no claim places after another.
 
     If there are too many pairs, each reader gets edges only to the earliest writers and to those near its own time. The complete searches
     decide the rest.

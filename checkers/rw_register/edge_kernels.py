@@ -1,12 +1,18 @@
 """Kernels for array_anomalies.py that find what committed transactions read, and infer dependencies by the rules of dependencies.py.
 
-An invalid history of a million transactions has ten million such facts, for which plain Python takes minutes.
+An invalid history of a million transactions has ten million such facts, for which plain Python takes minutes. A "claim" says that one
+version of a key precedes another (version_order.py).
 
 Versions are numbers: first the writes in history order, then the initial version (null) of each key. -1 is a value that was never written.
-`VersionIndex` in array_anomalies.py describes the arrays, and kernels.py the hash table. t is a transaction, m a micro-op, v a version and
-k a key.
+t is a transaction, m a micro-op, v a version and k a key. kernels.py describes the arrays for micro-ops and writes. In addition:
 
-Invariant: keys are visited in order of first use and edges are recorded in the same order as by the plain rules, so if an edge has several
+    version_read       per micro-op: the version that it read from another transaction, or UNREAD or NEVER_WRITTEN
+    read_before_write  per installed write: the version that its transaction first read from that key
+    key_rank           per key: its position in order of first use
+    read_by            (reader_at, reader): the readers of v are reader[reader_at[v] : reader_at[v + 1]]
+    first_read_order   each key's written versions in order of their first read, starting at first_read_offset[key rank]
+
+Invariant: keys are visited in order of first use and edges are recorded in the same order as by dependencies.py, so if an edge has several
 reasons, both paths name the same one.
 """
 
@@ -36,10 +42,7 @@ def _version_read(t, m, outcome, f, key, value, length, null, table, of_key, of_
 
 @njit(cache=True, nogil=True)
 def mark_committed(outcome, first, size, f, key, value, length, null, table, of_key, of_value, of_txn, committed, shown, rank):  # type: ignore[no-untyped-def]
-    """Fill `committed`, `shown` (the version that each micro-op read from another transaction) and `rank` (keys by first use).
-
-    Return False if a read is not a register read.
-    """
+    """Fill `committed`, `version_read` and `key_rank`. Return False if a read is not a register read."""
     waiting = np.empty(len(outcome), np.int64)
     count = ranked = 0
     for t in range(len(outcome)):
@@ -60,6 +63,7 @@ def mark_committed(outcome, first, size, f, key, value, length, null, table, of_
         at += 1
         for m in range(first[t], first[t] + size[t]):
             v = _version_read(t, m, outcome, f, key, value, length, null, table, of_key, of_value)
+            # Reading one's own write creates no dependency.
             if 0 <= v < len(of_key) and of_txn[v] == t:
                 v = UNREAD
             shown[m] = v
@@ -81,18 +85,19 @@ def _is_repeated_read(begin, m, key, shown):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def fill_readers(first, size, key, committed, shown, of_txn, reader_at, reader, met, met_at, rank):  # type: ignore[no-untyped-def]
-    """Fill `reader` with each version's readers, starting at reader_at[version].
+    """Fill `reader` with each version's readers, and `first_read_order` with each key's written versions that were read.
 
-    Also fill `met` with each key's written versions in order of their first read, starting at met_at[rank of the key]. This is a counting
-    sort: one pass counts, and a second places the entries.
+    This is a counting sort: one pass counts, and a second places the entries.
     """
     writes = len(of_txn)
     for t in range(len(first)):
         if committed[t]:
             for m in range(first[t], first[t] + size[t]):
                 if shown[m] >= 0 and not _is_repeated_read(first[t], m, key, shown):
+                    # Count a written version for its key when it gets its first reader.
                     met_at[rank[key[m]] + 1] += shown[m] < writes and reader_at[shown[m] + 1] == 0
                     reader_at[shown[m] + 1] += 1
+    # Turn the counts into offsets.
     for v in range(len(reader_at) - 1):
         reader_at[v + 1] += reader_at[v]
     for k in range(len(met_at) - 1):
@@ -103,6 +108,7 @@ def fill_readers(first, size, key, committed, shown, of_txn, reader_at, reader, 
             for m in range(first[t], first[t] + size[t]):
                 v = shown[m]
                 if v >= 0 and not _is_repeated_read(first[t], m, key, shown):
+                    # No reader has been placed yet, so this is the version's first read.
                     if v < writes and at[v] == reader_at[v]:
                         met[next_[rank[key[m]]]] = v
                         next_[rank[key[m]]] += 1
@@ -114,12 +120,13 @@ def fill_readers(first, size, key, committed, shown, of_txn, reader_at, reader, 
 def _contradicts_itself(begin, end, known, f, key, value, length, null):  # type: ignore[no-untyped-def]
     """Return whether a read differs from the transaction's previous access to the key, or returns one of its later writes.
 
-    Reads of null count only if `known` is set.
+    Reads of null count only if `nulls_are_results` is set. With an unknown outcome, null may only mean that no result was reported.
     """
     for m in range(begin, end):
         if f[m] == WRITE or (length[m] == NULL_LENGTH and not known):
             continue
         read_value = null if length[m] == NULL_LENGTH else value[m]
+        # The nearest earlier access with a known value determines what this read must return.
         for i in range(m - 1, begin - 1, -1):
             if key[i] == key[m] and (f[i] == WRITE or length[i] != NULL_LENGTH or known):
                 if read_value != (value[i] if f[i] == WRITE or length[i] != NULL_LENGTH else null):
@@ -133,9 +140,9 @@ def _contradicts_itself(begin, end, known, f, key, value, length, null):  # type
 
 @njit(cache=True, nogil=True)
 def mark_suspects(outcome, first, size, f, key, value, length, null, committed, shown, of_txn, final, odd, strange):  # type: ignore[no-untyped-def]
-    """Mark in `odd` the transactions that the plain rules must check for internal anomalies.
+    """Mark in `is_suspect` the transactions that the plain rules (phenomena.py) must check for internal anomalies.
 
-    Store (transaction, micro-op) in `strange` for each read of a value that was never written, was aborted, or was not its writer's last.
+    Store (transaction, micro-op) in `bad_reads` for each read of a value that was never written, was aborted, or was not its writer's last.
     Return the number of rows.
     """
     recorded = 0
@@ -154,7 +161,7 @@ def mark_suspects(outcome, first, size, f, key, value, length, null, committed, 
 
 @njit(cache=True, nogil=True)
 def fill_read_before_write(first, size, f, key, of_key, of_txn, kept, shown, before):  # type: ignore[no-untyped-def]
-    """Fill `before` with the version that each committed final write's transaction first read from that key, or UNREAD."""
+    """Fill `read_before_write`. An entry is UNREAD if the transaction's first access to the key was a write."""
     for v in range(len(of_txn)):
         before[v] = UNREAD
         if kept[v]:
@@ -167,7 +174,7 @@ def fill_read_before_write(first, size, f, key, of_key, of_txn, kept, shown, bef
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _record_edge(found, recorded, call, ret, component, s, t, kind, graph, by, after, earlier):  # type: ignore[no-untyped-def]
-    """Record the edge s -> t if `found` has room, and return the number of edges, stored or not.
+    """Record the edge s -> t if `rows` has room, and return the number of edges, stored or not.
 
     If `component` is empty, edges that real time implies are skipped. Otherwise edges between components are skipped.
     """
@@ -182,7 +189,7 @@ def _record_edge(found, recorded, call, ret, component, s, t, kind, graph, by, a
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _record_claim_edges(found, recorded, times, of_txn, read_by, graph, by, after, earlier):  # type: ignore[no-untyped-def]
-    """Record the ww and rw edges of the claim that version `earlier` precedes `after`.
+    """Record the ww and rw edges of the claim that version `earlier` precedes `later`.
 
     If the writer had read the earlier version, the ww edge is left out, because it is already there as wr.
     """
@@ -198,9 +205,9 @@ def _record_claim_edges(found, recorded, times, of_txn, read_by, graph, by, afte
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _record_initial_edges(found, recorded, times, of_txn, read_by, start, candidates, count, most, near):  # type: ignore[no-untyped-def]
-    """Record rw edges from the readers of null to the writers of the first `count` versions in `candidates`.
+    """Record rw edges from the readers of null to the writers of the first `candidate_count` versions in `candidates`.
 
-    With more than `most` pairs, each reader gets only the first `near` writers and those around it, as in dependencies.py.
+    With more than `max_pairs` pairs, each reader gets only the first `nearby_count` writers and those around it, as in dependencies.py.
     """
     call, ret, component = times
     reader_at, reader = read_by
@@ -236,11 +243,13 @@ def _record_realtime_edges(found, recorded, times, of_txn, read_by, finals, by_r
     Pairs within one process were recorded earlier.
     """
     call, ret, _ = times
-    # newest[:count] are the versions whose writers have completed and that no other completed writer follows.
+    # newest[:newest_count] are the versions whose writers have completed and that no other completed writer follows.
     count, done = 0, begin
     for at in range(begin, end):
         after = finals[at]
         t = of_txn[after]
+        # Take in the writers that completed before t was invoked. Each replaces those that completed before its own
+        # invocation, since they now reach t through it.
         while done < end and ret[of_txn[by_return[done]]] < call[t]:
             ended = by_return[done]
             done += 1
@@ -260,23 +269,25 @@ def _record_realtime_edges(found, recorded, times, of_txn, read_by, finals, by_r
 def collect_edges(  # type: ignore[no-untyped-def]
     times, outcome, process, of_txn, kept, before, read_by, met, met_at, finals, by_return, final_at, starts, most, near, found,
 ):  # fmt: skip
-    """Write all edges, or those inside components, to `found` and return their number. If it exceeds len(found), call again.
+    """Write all edges, or those inside components, to `rows` and return their number. If it exceeds len(rows), call again.
 
-    A row is (from, to, kind) and, if `found` is wider, (graph, why the versions are ordered, the later version, the earlier version).
+    A row is (from, to, kind) and, if `rows` is wider, (graph, why the versions are ordered, the later version, the earlier version). Keys
+    are indexed by rank here.
 
-    times              (call, ret, component) per transaction; an empty `component` selects all edges that real time does not imply
-    process            per transaction: a process number below the number of transactions
-    finals, by_return  each key's committed final writes in order of invocation and of completion, starting at final_at[k]
-    starts             per key: its initial version
+    txn_arrays                (call, ret, component); an empty `component` selects all edges that real time does not imply
+    process                   per transaction: a process number below the number of transactions
+    finals, finals_by_return  each key's installed writes in order of invocation and of completion, starting at final_offset[k]
+    initial_version           per key
     """
     call, ret, component = times
     reader_at, reader = read_by
     candidates, newest = np.empty(len(finals), np.int64), np.empty(len(finals), np.int64)
-    # Per process: its last acknowledged version, valid only if stamp is the current key.
+    # Per process: its last acknowledged version, valid only if last_key is the current key.
     last, stamp = np.empty(len(call), np.int64), np.full(len(call), -1, np.int64)
     recorded = 0
     for k in range(len(final_at) - 1):
         begin, end = final_at[k], final_at[k + 1]
+        # wr edges come first, in the order in which the versions were first read.
         for at in range(met_at[k], met_at[k + 1]):
             v = met[at]
             for place in range(reader_at[v], reader_at[v + 1]):  # wr; also from a failed writer, which is on no cycle
@@ -294,6 +305,8 @@ def collect_edges(  # type: ignore[no-untyped-def]
         recorded = _record_initial_edges(found, recorded, times, of_txn, read_by, starts[k], candidates, count, most, near)
         for at in range(begin, end):
             v = finals[at]
+            # A version follows the last acknowledged version of the same process. A write with unknown outcome precedes
+            # nothing.
             session = process[of_txn[v]]
             if stamp[session] == k:
                 recorded = _record_claim_edges(found, recorded, times, of_txn, read_by, PROCESS, LATER, v, last[session])
@@ -305,7 +318,7 @@ def collect_edges(  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True, _nrt=False)
 def _wrote_key(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
-    """Return whether transaction a wrote key k."""
+    """Return whether the transaction `writer` wrote key k."""
     found = False
     for m in range(first[a], first[a] + size[a]):
         found = found or (f[m] == WRITE and key[m] == k)
@@ -316,8 +329,8 @@ def _wrote_key(a, k, first, size, f, key):  # type: ignore[no-untyped-def]
 def collect_partial_views(first, size, f, key, committed, shown, of_txn, found):  # type: ignore[no-untyped-def]
     """Find each reader that saw a transaction, yet read another version of a key that this transaction wrote (fractured.py).
 
-    A row of `found` is (the transaction seen, the writer of the other version or -1 for null, the reader, the micro-op that saw the
-    transaction, the micro-op that read the other version). Return the number of rows. If it exceeds len(found), call again.
+    A row is (the transaction seen, the writer of the other version or -1 for null, the reader, the micro-op that saw the transaction, the
+    micro-op that read the other version). Return the number of rows. If it exceeds len(rows), call again.
     """
     writes = len(of_txn)
     recorded = 0
@@ -325,6 +338,7 @@ def collect_partial_views(first, size, f, key, committed, shown, of_txn, found):
         if not committed[t]:
             continue
         for i in range(first[t], first[t] + size[t]):
+            # Micro-op i saw a committed writer. Look for a micro-op j that read one of that writer's keys from someone else.
             if not 0 <= shown[i] < writes or not committed[of_txn[shown[i]]]:
                 continue
             a = of_txn[shown[i]]

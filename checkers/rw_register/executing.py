@@ -1,7 +1,7 @@
 """Build a serial order by executing each transaction as late as possible. This is the inner loop of serial_order.py.
 
-The same code runs on lists for small histories and, compiled by compiled.py, on arrays for large ones. `Steps` in serial_order.py describes
-the input arrays, and windows.py the precedence constraints (`note`, `noted`, `of`, `following`).
+The same code runs on lists for small histories and, compiled by compiled.py, on arrays for large ones. A "constraint" says that one
+transaction precedes another. windows.py describes the input arrays and the four arrays that hold the constraints.
 
 Idea: take the transactions in order of completion, and execute each after its prerequisites, depth first with an explicit stack. Invariant:
 every read of an executed transaction returned the version that was current at that point.
@@ -15,17 +15,16 @@ for B. The soft dependency is B's, so the search records "B before A", undoes A,
 
 The working arrays:
 
-    starts                 the first initial version; lower numbers are writes
-    due_place, rank_place  the inverses of `due` and `rank`
+    order, position        the executed transactions; per executed transaction, its index in `order`
+    due_index, rank_index  the inverses of `due` and `rank`
     state                  per transaction: 0 new, 1 on the stack, 2 executed
-    now                    per key: its current version
-    waiting                per version: the index in `reader` of its first reader that may not have been executed
-    head                   per key: the index in `rank` of its first version that may not have been written
+    current                per key: its current version
+    next_reader            per version: the index in `reader` of its first reader that may not have been executed
+    next_rank              per key: the index in `rank` of its first version that may not have been written
     stack, soft            the waiting transactions; for each, the version whose readers it waits for, or -1
-    place                  per executed transaction: its index in `found`
-    was                    per entry of `write`: the version that it replaced
-    given                  the number of constraints that were inferred, and so may not be dropped
-    waits                  scratch space for `depends_on`
+    replaced               per entry of `write`: the version that it replaced
+    inferred_count         the number of constraints that were inferred, and so may not be dropped
+    queue                  scratch space for `depends_on`
 """
 
 from __future__ import annotations
@@ -39,11 +38,12 @@ def execute(
     call, ret, due, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, due_place,
     rank_place, found, state, now, waiting, head, stack, soft, place, was, note, noted, of, following, given, waits,
 ):  # fmt: skip
-    """Fill `found` with a serial order and return its length, or -1 on giving up. The module docstring describes the arrays."""
+    """Fill `order` with a serial order and return its length, or -1 on giving up. The module docstring describes the arrays."""
     count = at = attempt = farthest = tries = 0
     notes = given
     steps = len(found) * 30 + 1000  # a work limit that keeps the search linear
     while at < len(due):
+        # The root is the next transaction to complete. It must take effect now, unless it already has as a prerequisite.
         root = due[at]
         at += 1
         if state[root] == 2:
@@ -61,6 +61,8 @@ def execute(
                 txn, read_at, read, write_at, write, reader_at, reader, key, writer, chain, rank_at, rank, first, last, starts, state, now,
                 waiting, head, note, noted, following,
             )  # fmt: skip
+            # Nothing is missing: execute the top of the stack. Once well past the last dead end, forget the attempts spent on
+            # it.
             if needed == -1:
                 apply_txn(txn, count, found, place, state, write_at, write, key, now, was)
                 count += 1
@@ -83,10 +85,11 @@ def execute(
             if chosen < 0:
                 attempt += 1
                 farthest = max(farthest, count)
+            # Give up if a version that is still needed was overwritten, if no constraint fits, or after too many attempts.
             if needed < 0 or notes == len(noted) or attempt > MAX_ATTEMPTS:
                 return -1
             notes, until = revise_constraints(chosen, count, stack, soft, writer, place, note, noted, of, following, given, notes, attempt)
-            # Clear the stack and undo the executions from `until` on. Resume at the earliest transaction that was undone.
+            # Clear the stack and undo the executions from `keep_count` on. Resume at the earliest transaction that was undone.
             for one in range(depth):
                 state[stack[one]] = 0
             depth = 0
@@ -115,11 +118,13 @@ def revise_constraints(chosen, count, stack, soft, writer, place, note, noted, o
     that others can be tried.
     """
     if chosen < 0:
+        # Back up by 50 to 350 transactions, and unlink the guessed constraints on those, newest first.
         until = max(0, count - 50 - 20 * (attempt % 16))
         while notes > given and place[of[notes - 1]] >= until:
             notes -= 1
             note[of[notes]] = following[notes]
         return notes, until
+    # The waiting transaction now has to precede the writer of the current version, so that writer is undone.
     late = writer[soft[chosen]]
     noted[notes] = stack[chosen]
     of[notes] = late
@@ -133,6 +138,7 @@ def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done
     deadline = call[order[0]] if len(order) else 0
     for txn in order:
         deadline = max(deadline, call[txn])
+        # Real time is violated if this transaction completed before an earlier one in the order was invoked.
         if deadline >= ret[txn] or done[txn]:
             return False
         done[txn] = 1
@@ -148,7 +154,7 @@ def replay(order, call, ret, due, read_at, read, write_at, write, key, now, done
 
 
 def places(due, rank, starts, due_place, rank_place, now):
-    """Fill `due_place` and `rank_place` with the inverses of `due` and `rank`, and set each key in `now` to its initial version."""
+    """Fill `due_index` and `rank_index` with the inverses of `due` and `rank`, and set each key in `current` to its initial version."""
     for place in range(len(due)):
         due_place[due[place]] = place
     for place in range(len(rank)):
@@ -182,7 +188,7 @@ def choose_reversal(
 ):
     """Return the stack position of the soft dependency to reverse, or -1 if none can be reversed.
 
-    The first attempt takes the one with the latest writer. Later attempts choose pseudo-randomly, seeded by `drawn`.
+    The first attempt takes the one with the latest writer, which undoes the least. Later attempts choose pseudo-randomly from `seed`.
     """
     begin = 0
     if state[needed] == 1:  # a cycle: only its own edges count
@@ -191,6 +197,7 @@ def choose_reversal(
     chosen = -1
     possible = 0
     for at in range(begin, depth):
+        # Skip hard dependencies, and waits for the readers of an initial version, which nothing can precede.
         if soft[at] < 0 or soft[at] >= starts:
             continue
         late = writer[soft[at]]
@@ -217,6 +224,7 @@ def depends_on(txn, other, starts, writer, read_at, read, note, noted, following
         at += 1
         if one == other:
             return True
+        # The queue is nearly full: expand no further. A missed dependency only makes for a worse guess.
         if end + 16 > len(waits):
             continue
         for place in range(read_at[one], read_at[one + 1]):
@@ -238,6 +246,7 @@ def undo_txn(txn, read_at, read, write_at, write, reader_at, key, rank_place, st
         key_number = key[write[at]]
         now[key_number] = was[at]
         head[key_number] = min(head[key_number], rank_place[write[at]])
+    # It is a pending reader again, so the scans over the readers of its versions must start over.
     for at in range(read_at[txn], read_at[txn + 1]):
         waiting[read[at]] = reader_at[read[at]]
 

@@ -24,8 +24,8 @@ MIN_TXNS_TO_COMPILE = 20_000  # below this, plain Python takes under a second, a
 def has_serial_order(txns: Sequence[Txn], slacks: Sequence[int] = (0,)) -> bool:
     """Return whether a serial order was found that respects real time within one of `slacks`. False is not a refutation.
 
-    A slack is a number of positions in the history. An order that only nearly respects real time is still a serial order, and few
-    serializable systems deviate far from real time.
+    A slack is the number of positions in the history by which a transaction may take effect outside its own interval. An order that only
+    nearly respects real time is still a serial order, and few serializable systems deviate far from real time.
     """
     steps = build_order_problem(txns)
     if steps is None:
@@ -48,6 +48,7 @@ def has_order_within_slack(steps: OrderProblem, loops: Loops, slacks: Sequence[i
 
 def _widen_intervals(steps: OrderProblem, slack: int) -> OrderProblem:
     """Return a copy in which each transaction may take effect up to `slack` positions before its invocation or after its completion."""
+    # The search changes these three in place, so each attempt needs its own copies.
     ranked, first, last = steps.rank.copy(), steps.first.copy(), steps.last.copy()
     if not slack:
         return steps._replace(rank=ranked, first=first, last=last)

@@ -29,7 +29,13 @@ from splitbrain.checkers.transactions.txns import READ, UNSEEN, Txn
 
 
 class Demand(NamedTuple):
-    """Why t2 must precede t1: `reader` read `shown` in key `seen` from t2, but `value` in `key` from t1, though t2 wrote `key`."""
+    """Why one writer, t2, must precede another, t1.
+
+    kind         always WW, so that the cycle search can treat it as an edge
+    reader       the transaction that read from both
+    seen, shown  the key and the value that it read from t2
+    key, value   the key and the value that it read from t1, although t2 wrote that key too
+    """
 
     kind: int
     key: Hashable
@@ -65,6 +71,8 @@ def find_fractured_reads(versions: Versions, always: Edges) -> list[FracturedRea
         reader = versions.txns[number]
         read = _list_external_reads(versions, reader)
         null_fracture: FracturedRead | None = None
+        # For each writer that the reader saw, compare all its reads with what that writer wrote. A single read cannot be
+        # fractured.
         for observed in seen if len(read) > 1 else ():
             own = wrote.get(observed.writer.number, {})
             for key, value in read:
@@ -130,7 +138,7 @@ def build_null_fracture(sight: ObservedWrite, reader: Txn, key: Hashable, value:
 def find_demand_cycles(
     txns: Sequence[Txn], order: Mapping[tuple[int, int], Dependency | Demand], groups: Sequence[Sequence[int]]
 ) -> list[FracturedRead]:
-    """Return a shortest cycle for each of these components of `order`, if that cycle contains a demand."""
+    """Return a shortest cycle for each of these components of the graph `edges`, if that cycle contains a demand."""
     found: list[FracturedRead] = []
     grouped = group_by_source(order, {member for members in groups for member in members})
     for members in groups:

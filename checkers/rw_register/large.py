@@ -58,7 +58,7 @@ def try_serial_order(history: History) -> OrderAttempt:
 def find_array_anomalies(history: History, expected: str, before: OrderAttempt) -> Verdict | None:
     """Return the verdict for a history in columns that has no serial order, or None if it needs the plain rules.
 
-    `before` is the result of the failed search for an order.
+    `attempt` is the result of the failed search for an order.
     """
     if history.txns is None:
         return None

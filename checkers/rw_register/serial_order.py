@@ -78,6 +78,8 @@ def build_order_problem(txns: Sequence[Txn]) -> OrderProblem | None:
                 last[mop.key] = numbers[mop.key, mop.value] = len(writers)
                 writers.append(txn)
                 final.append(True)
+    # The writes are numbered. Now find the version that each read saw; its writer has then committed, whatever its
+    # outcome.
     committed = [txn.outcome == OK for txn in txns]
     reads: list[list[int]] = [[] for _ in txns]
     for txn in txns:
@@ -109,6 +111,7 @@ def _resolve_external_reads(
     found: list[int] = []
     for mop in txn.mops:
         if mop.kind != WRITE:
+            # After the transaction's first access to a key, its reads must repeat what it last saw or wrote.
             if mop.key in state:
                 if state[mop.key] != mop.value:
                     return None
@@ -131,6 +134,7 @@ def _assemble_problem(
     writers: Sequence[Txn],
     reads: Sequence[Sequence[int]],
 ) -> OrderProblem:
+    """Lay out the writes and reads as an `OrderProblem`. `is_installed` marks the final writes of committed transactions."""
     count = len(writers) + len(keys)
     key, writer = [0] * count, [-1] * count
     writes: list[list[int]] = [[] for _ in txns]
@@ -152,6 +156,7 @@ def _assemble_problem(
             readers[version].append(number)
             first[version] = min(first[version], txns[number].ret)
             last[version] = max(last[version], txns[number].call)
+    # Gather the bounds at each chain's representative, then copy them to all its members.
     chain = _find_chains(reads, writes, key)
     for version, head in enumerate(chain):
         first[head], last[head] = min(first[head], first[version]), max(last[head], last[version])
@@ -197,7 +202,15 @@ def _flatten(lists: Sequence[Sequence[int]]) -> tuple[list[int], list[int]]:
 class Loops(NamedTuple):
     """The functions of windows.py and executing.py, either plain or compiled, and two helpers for their containers.
 
-    filled(count, value) makes a list or an array. sort(due, high) sorts the acknowledged transactions by `high`.
+    tighten   narrows the windows
+    crossed   returns a transaction whose window is empty, or -1
+    infer     adds precedence constraints
+    by_first  sorts each key's versions by `OrderProblem.first`
+    places    initialises the index arrays and the current versions
+    execute   builds an order
+    replay    verifies an order
+    filled    filled(count, value) makes a list or an array
+    sort      sort(due, high) sorts the acknowledged transactions by `high`
     """
 
     tighten: Callable[..., Any]
@@ -249,6 +262,7 @@ def search_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> tupl
         )
         converged = notes == known
         if converged or not number:  # the first windows are usually narrow enough
+            # Pass copies: the execution adds guessed constraints, which must not be taken as facts in the next round.
             found = _execute_in_windows(steps, high, [one.copy() for one in (note, noted, of, following)], notes, loops)
             if found[0] is not None or converged:
                 return found
@@ -259,7 +273,7 @@ def search_serial_order(steps: OrderProblem, loops: Loops = PLAIN_LOOPS) -> tupl
 def _execute_in_windows(steps: OrderProblem, high: Any, known: Sequence[Any], notes: int, loops: Loops) -> tuple[Any, tuple[int, int]]:
     """Execute the transactions within these windows. Return (the order or None, where the search failed).
 
-    `known` holds the four constraint arrays that windows.py describes.
+    `constraints` holds the four constraint arrays that windows.py describes.
     """
     txns, versions, keys, filled = len(steps.call), len(steps.key), len(steps.rank_at) - 1, loops.filled
     starts = versions - keys
@@ -274,6 +288,7 @@ def _execute_in_windows(steps: OrderProblem, high: Any, known: Sequence[Any], no
     )  # fmt: skip
     if count >= 0:
         return found[:count], (0, 0)
+    # Report the invocation of the last transaction that was executed (state 2).
     last = int(steps.call[found[max(0, sum(one == 2 for one in state) - 1)]]) if txns else 0
     return None, (last, last)
 
@@ -283,6 +298,6 @@ def is_valid_order(steps: OrderProblem, order: Any, loops: Loops = PLAIN_LOOPS) 
     keys = len(steps.rank_at) - 1
     starts = len(steps.key) - keys
     now, done = loops.filled(keys, 0), loops.filled(len(steps.call), 0)
-    loops.places(steps.due[:0], steps.rank[:0], starts, now, now, now)  # only sets `now` to the initial versions
+    loops.places(steps.due[:0], steps.rank[:0], starts, now, now, now)  # only sets `current` to the initial versions
     of_txns = (steps.call, steps.ret, steps.due, steps.read_at, steps.read, steps.write_at, steps.write)
     return bool(loops.replay(order, *of_txns, steps.key, now, done))

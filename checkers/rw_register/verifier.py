@@ -19,6 +19,8 @@ from splitbrain.harness.history.history import History
 
 
 class _Txn(NamedTuple):
+    """A transaction as the history has it. `ret` is None if the outcome is unknown, and each micro-op is [f, key, value]."""
+
     call: int
     ret: int | None
     outcome: str
@@ -120,12 +122,14 @@ def _verify_edge(edge: dict[str, Any], quoted_txns: dict[str, _Txn], txns: dict[
         return _is_ordered(edge["kind"], first, second)
     if edge["kind"] == "wr":
         return any(is_same_value(value, written) for written in first.writes(key)) and second.has_read(key, value)
+    # A reader saw the source, yet read the target's value from a key that the source wrote too (fractured.py).
     if edge["kind"] == "demand":
         through = quoted_txns[edge["through"]]
         seen, shown = edge["seen"], edge["shown"]
         saw = any(is_same_value(shown, written) for written in first.writes(seen)) and through.has_read(seen, shown)
         read_other = any(is_same_value(value, written) for written in second.writes(key)) and through.has_read(key, value)
         return saw and read_other and bool(first.writes(key)) and first is not second and _is_committed(through, all_txns)
+    # For ww and rw, the target wrote the later version, and the order of the two versions must be justified.
     if not second.wrote_last(key, value) or not _verify_claim(
         edge.get("by", ""), key, edge.get("before"), value, edge.get("shown"), txns, all_txns
     ):
@@ -141,7 +145,10 @@ def _is_ordered(kind: str, first: _Txn, second: _Txn) -> bool:
 
 
 def _verify_claim(by: str, key: Any, before: Any, after: Any, shown: list[int] | None, txns: dict[int, _Txn], all_txns: list[_Txn]) -> bool:
-    """Return whether the source `by` shows that `before` precedes `after`, through the two transactions invoked at `shown`."""
+    """Return whether the named source (version_order.py) shows that version `before` precedes `after`.
+
+    `claim_ops` are the invocations of the two transactions that are said to show it.
+    """
     if by == "initial":
         return before is None and after is not None
     if shown is None or shown[0] not in txns or shown[1] not in txns:
@@ -159,6 +166,7 @@ def _verify_claim(by: str, key: Any, before: Any, after: Any, shown: list[int] |
         return False
     if by == "linearizable-keys" and (first.outcome != "ok" or first.ret is None or first.ret >= second.call):
         return False
+    # The last version that the first transaction touched precedes the first version that the second one touched.
     left = first.wrote_last(key, before) if first.writes(key) else first.read_first(key, before)
     entry = second.first_access(key)
     right = second.read_first(key, after) if entry is not None and entry[0] == "r" and second.reads(key) else second.wrote_last(key, after)
@@ -166,6 +174,10 @@ def _verify_claim(by: str, key: Any, before: Any, after: Any, shown: list[int] |
 
 
 def _verify_cyclic_versions(key: Any, claims: list[dict[str, Any]], txns: dict[int, _Txn]) -> bool:
+    """Return whether each claim holds, and the claims form a cycle or place something before null.
+
+    A claim is a dict with the versions "before" and "after", the source "by", and in "shown" the invocations of two transactions.
+    """
     all_txns = list(txns.values())
     if not all(_verify_claim(c["by"], key, c["before"], c["after"], c["shown"], txns, all_txns) for c in claims):
         return False

@@ -55,7 +55,7 @@ class CyclicVersions(NamedTuple):
 
 
 def infer_assumed_claims(versions: Versions, key: Key, assumed: Sequence[str], cyclic: list[CyclicVersions]) -> list[OrderClaim]:
-    """Return the claims of the assumed sources. A source that causes a contradiction is dropped, and that is added to `cyclic`."""
+    """Return the claims of the assumed sources. A source that causes a cycle is dropped, and the cycle added to `contradictions`."""
     sources: dict[str, Callable[[Versions, Key], Iterable[OrderClaim]]] = {
         WFR: _wfr_claims,
         SEQUENTIAL: _sequential_claims,
@@ -114,6 +114,7 @@ def realtime_pairs(txns: Iterable[Txn]) -> Iterator[tuple[Txn, Txn]]:
     events = [(txn.call, txn) for txn in txns]
     events += [(txn.ret, txn) for _, txn in list(events) if txn.ret != NEVER]
     events.sort(key=lambda event: event[0])
+    # Sweep the events. Invariant: the frontier holds the completed transactions that no other completed one follows.
     newest: list[Txn] = []
     for at, txn in events:
         if at == txn.call:
@@ -172,6 +173,7 @@ class _KeyAccess(NamedTuple):
 def _list_accesses(versions: Versions, key: Key) -> list[_KeyAccess]:
     """Return the first and last version of the key for each transaction that uses it, in order of invocation."""
 
+    # Aborted, intermediate and unwritten values are not versions, so no claim is made about them.
     def version(value: Hashable) -> Hashable:
         return value if value is None or key.committed_writer(value, versions.committed) is not None else UNSEEN
 

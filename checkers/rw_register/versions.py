@@ -99,6 +99,7 @@ class Versions:
             before = key.writes.get(mop.value)
             if self.repeated is None and (before is not None or mop.value is None):
                 self.repeated = RepeatedWrite(mop.key, mop.value, None if before is None else before.txn.call, txn.call)
+            # The transaction's previous write to this key turns out not to be its final one.
             if mop.key in last:
                 key.writes[last[mop.key]] = Write(txn, False)
             last[mop.key] = mop.value

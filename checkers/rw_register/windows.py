@@ -1,19 +1,22 @@
 """Narrow the time window in which each transaction can have taken effect, and infer precedence constraints.
 
-A serial order is easy to guess if the windows are narrow, and even a long transaction often has only one possible moment.
+A transaction's window starts as the interval from its invocation to its completion. A serial order is easy to guess if the windows are
+narrow, and even a long transaction often has only one possible moment. A "constraint" says that one transaction precedes another. A "chain"
+is a run of versions of one key in which each writer read the previous version, so nothing can come between them.
 
 Invariant: only facts are used that hold in every serial order that respects real time. A reader takes effect after its writer, and a
 version is written after all transactions that read or wrote an earlier one. Nothing is claimed for histories without such an order.
 
 Example: W runs from position 0 to 100, and R, from 10 to 20, reads its value. W's window shrinks to 0..20.
 
-`Steps` in serial_order.py describes the input arrays. In addition:
+`OrderProblem` in serial_order.py describes the input arrays. In addition:
 
-low, high        per transaction: the bounds of its window
-starts           the first initial version; lower numbers are writes
-noted, of        per constraint i: transaction noted[i] precedes transaction of[i]
-notes            the number of constraints
-note, following  a linked list of each transaction's predecessors: its first constraint, and each constraint's next; -1 ends it
+    low, high             per transaction: the bounds of its window
+    min_high, max_low     per version: the earliest `high` and the latest `low` among the writers and readers of its chain;
+                          these are the fields `first` and `last` of the problem
+    first_initial         the first initial version; lower numbers are writes
+    pred_txn, succ_txn    per constraint i: transaction pred_txn[i] precedes transaction succ_txn[i]
+    pred_head, pred_next  a linked list of each transaction's predecessors: its first constraint, and each constraint's next; -1 ends it
 """
 
 from __future__ import annotations
@@ -28,8 +31,7 @@ def tighten(
 ):  # fmt: skip
     """Raise `low` and lower `high` until nothing changes or `rounds` are used up.
 
-    `first` and `last` become the earliest `high` and the latest `low` in each version's chain, and each key's `rank` is sorted by their
-    midpoint.
+    `min_high` and `max_low` are recomputed for each chain, and each key's versions in `rank` are sorted by the midpoint of the two.
     """
     for _ in range(rounds):
         changed = narrow_by_constraints(low, high, noted, of, notes)
@@ -73,7 +75,7 @@ def narrow_by_reads(low, high, read_at, read, writer, starts):
 
 
 def update_chain_bounds(low, high, reader_at, reader, writer, chain, first, last, starts):
-    """Recompute `first` and `last` for each chain from the current windows of its writers and readers."""
+    """Recompute `min_high` and `max_low` for each chain from the current windows of its writers and readers."""
     for version in range(len(first)):
         first[version] = 1 << 62
         last[version] = -1
@@ -81,6 +83,7 @@ def update_chain_bounds(low, high, reader_at, reader, writer, chain, first, last
         before = writer[version]
         if before < 0:
             continue
+        # Gather the bounds at the chain's representative; the next loop copies them to all members.
         one = chain[version]
         first[one] = min(first[one], high[before])
         last[one] = max(last[one], low[before])
@@ -105,7 +108,7 @@ def sort_by_midpoint(rank, begin, end, first, last):
 
 
 def by_first(rank, rank_at, first):
-    """Sort each key's versions by the earliest completion in their chains."""
+    """Sort each key's versions by `min_high`, using insertion sort."""
     for key_number in range(len(rank_at) - 1):
         for at in range(rank_at[key_number] + 1, rank_at[key_number + 1]):
             version = rank[at]
@@ -127,9 +130,12 @@ def narrow_by_version_order(rank, begin, end, low, high, reader_at, reader, writ
             # Chains cannot interleave. If part of one ends before part of another begins, all of it comes first.
             if chain[earlier] == chain[later] or first[earlier] >= last[later]:
                 continue
+            # The later writer follows everyone in the earlier chain, so it cannot take effect before any of their windows
+            # opens.
             if last[earlier] > low[after]:
                 low[after] = last[earlier]
                 changed = True
+            # Conversely, the earlier version's writer and readers must be done when the later writer's window closes.
             limit = high[after]
             before = writer[earlier]
             if high[before] > limit:
@@ -148,6 +154,7 @@ def infer(
 ):  # fmt: skip
     """Add constraints from the real-time order of versions, and whatever they and the reads imply for other keys. Return the total."""
     at = notes
+    # Where the windows order two chains, the earlier version's writer and readers precede the later version's writer.
     for key_number in range(len(rank_at) - 1):
         begin, end = rank_at[key_number], rank_at[key_number + 1]
         for place in range(begin + 1, end):
@@ -165,6 +172,7 @@ def infer(
                 # The three nearest predecessors are enough for a good guess.
                 if matches == 3:
                     break
+    # Each writer precedes its readers. That needs no constraint of its own, but it has consequences for other keys.
     for txn in range(len(low)):
         for place in range(read_at[txn], read_at[txn + 1]):
             if read[place] < starts:

@@ -37,8 +37,9 @@ class Execution(NamedTuple):
 def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], decided: dict[int, bool]) -> Execution:
     """Execute an order and return its errors, in O(reads + writes).
 
-    Each step is (transaction, whether it starts, whether it commits); under serializability it does both at once. `decided` says which
-    optional transactions the search chose to commit. The other optional ones commit if their reads are right.
+    Each step is (transaction, whether it starts, whether it commits); under serializability it does both at once. An optional transaction
+    is one with unknown outcome that need not have committed (problem.py). `chosen_outcomes` says which of them the search chose to commit.
+    The other optional ones commit if their reads are right.
     """
     current: dict[Hashable, int] = {}
     writing: dict[Hashable, int] = {}
@@ -47,6 +48,8 @@ def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], dec
     for number, starts, commits in steps:
         body = problem.bodies[number]
         if starts:
+            # A transaction reads from the snapshot at its start. Each key's current writer must be one that the read can have
+            # seen.
             found = [
                 OrderError(number, read.key, current.get(read.key, START), read.sources[0])
                 for read in problem.reads[number]
@@ -58,6 +61,7 @@ def execute_order(problem: Problem, steps: Sequence[tuple[int, bool, bool]], dec
                 continue
             wrong += found
             for key in body.writes:
+                # Another writer of this key has started but not yet committed, so the two overlap.
                 if key in writing:
                     wrong.append(OrderError(None, key, writing[key], number))
                 if not commits:
@@ -84,7 +88,8 @@ def verify_order(
     """Return whether an order is valid: it has all ok transactions and no failed one, explains every read and keeps the required orders.
 
     This uses only the definitions: values are stored and read back, and a committing transaction must have had no concurrent writer of its
-    keys.
+    keys. With `snapshots`, a transaction may start and commit in separate steps. The transaction `first`, if given, must commit before any
+    other starts.
     """
     started: dict[int, int] = {}
     ended: dict[int, int] = {}
@@ -99,6 +104,7 @@ def verify_order(
         if commits:
             if number not in started or number in ended or (not snapshots and not starts):
                 return False
+            # First committer wins: nobody may have committed a write to these keys since this transaction started.
             if any(written.get(key, -1) > started[number] for key in body.writes):
                 return False
             ended[number] = step

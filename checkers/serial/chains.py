@@ -18,6 +18,8 @@ from splitbrain.checkers.serial.problem import START, Finding, Problem
 class Chain(NamedTuple):
     """The writers of consecutive versions of a key, in order.
 
+    number   its index in `Chains.all`
+    members  the writers, as transaction numbers
     initial  whether the first writer read the initial null
     readers  the transactions that certainly read the last version and do not write the key
     """
@@ -64,6 +66,7 @@ class Chains:
             self._link(key, writers)
 
     def _classify_reads(self) -> None:
+        """Record each read in `ambiguous`, `seen_by` or `after`, and find the lost updates."""
         bodies, optional = self.problem.bodies, self.problem.optional
         rivals: dict[tuple[Hashable, int], list[int]] = {}
         for number in self.problem.taken:
@@ -90,6 +93,7 @@ class Chains:
         if len(writers) == 1:
             self._add(key, tuple(writers), self.after.get((key, START)) == writers[0])
             return
+        # A chain begins at each writer that follows no other version, and at the one that overwrote the initial null.
         follows = {self.after[key, writer] for writer in (START, *writers) if (key, writer) in self.after}
         heads = [writer for writer in writers if writer not in follows]
         first = self.after.get((key, START))

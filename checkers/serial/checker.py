@@ -81,7 +81,10 @@ def _gc_disabled() -> Iterator[None]:
 def check_serial(
     txns: Sequence[Txn], expected: str, *, by_sessions: bool = False, first: int | None = None, budget: int = DEFAULT_BUDGET
 ) -> Verdict:
-    """Return the verdict on these transactions. `by_sessions` and `first` are passed on to the search."""
+    """Return the verdict on these transactions.
+
+    With `by_sessions`, only the order within each process is known. `first` is a transaction that precedes all others, if there is one.
+    """
     outcomes = Counter(txn.outcome for txn in txns)
     keys = len({mop.key for txn in txns for mop in txn.mops})
     facts: dict[str, Any] = {"txns": len(txns), "ok": outcomes["ok"], "fail": outcomes["fail"], "info": outcomes["info"], "keys": keys}
@@ -103,6 +106,7 @@ def check_serial(
         return Verdict(True, holds=strongest(held), facts=facts)
     anomalies, counts = explain_decision(decision, txns)
     violated = models_implying(expected).union(*(anomaly.rules_out for anomaly in anomalies))
+    # For a small history, also decide the remaining models, so that the verdict says which of them still hold.
     if len(txns) <= MAX_TXNS_FOR_OTHER_MODELS and decision.refutation is not None:
         for model in MODELS:
             if model not in violated and not (by_sessions and MODELS[model].real_time):

@@ -1,5 +1,8 @@
 """The open choices as SAT variables: which of two chains comes first, which writer a read saw, which optional transactions committed.
 
+A chain is a run of versions of a key whose order is certain (chains.py). An optional transaction has an unknown outcome and need not have
+committed (problem.py). Variable v has the literals 2v (true) and 2v + 1 (false), and each literal can add edges to the graph (solver.py).
+
 A history has millions of pairs but a search needs few, so a variable is created only where an order turned out to be wrong. A reader of w's
 version precedes every writer that follows w. That edge depends on two choices, so it gets a variable of its own, which they imply.
 """
@@ -69,6 +72,7 @@ class Choices:
 
     def order_literal(self, a: Chain, b: Chain) -> int:
         """Return the literal for "a precedes b"."""
+        # One variable serves both orders of a pair. It is true if the chain with the smaller number comes first.
         first, second = (a, b) if a.number < b.number else (b, a)
         choice = ChainOrder(first.number, second.number)
         number = self.number.get(choice)
@@ -141,6 +145,7 @@ class Choices:
             return self._is_nearest_writer(choice)
         if not isinstance(choice, ChainOrder):
             return False
+        # For each value, measure how far its worst edge points backwards in the current order.
         moved = [max(place[a] - place[b] for a, b in self.search.edges[2 * variable + side]) for side in (0, 1)]
         return moved[0] <= moved[1]
 

@@ -90,11 +90,13 @@ def decide_model(
         return Decision(False, findings=chains.findings)
     wanted = MODELS[model]
     sessions, real_time = wanted.sessions or (wanted.real_time and by_sessions), wanted.real_time and not by_sessions
+    # The strictest order is real time or, if the history has none, session order.
     required, strictest = RequiredOrder(sessions, real_time, first), RequiredOrder(by_sessions, not by_sessions, first)
     # Most systems are stricter than required, and a stricter order is easier to find.
     tries = [(False, strictest), (wanted.snapshots, strictest)]
     if strictest.real_time and not real_time:
         tries += [(wanted.snapshots, RequiredOrder(sessions, True, first, lag)) for lag in LAGS if lag < txns[-1].call]
+    # An order that meets stricter requirements is valid for this model too. Failing to find one shows nothing.
     for snapshots, known in dict.fromkeys(tries):
         if (snapshots, known) != (wanted.snapshots, required):
             decision = _decide_with_order(chains, known, snapshots, by_sessions, min(budget, STRICTER_ORDER_BUDGET))
@@ -104,8 +106,10 @@ def decide_model(
 
 
 def _decide_with_order(chains: Chains, known: RequiredOrder, snapshots: bool, by_sessions: bool, budget: int) -> Decision:
+    """Run the four steps of the module docstring under this required order."""
     events = EventGraph(chains, known, snapshots=snapshots)
     pruned = PrunedGraph(events)
+    # Pruning alone may refute the history: a pair has no possible order, or the edges have a cycle.
     if pruned.dead is not None or len(pruned.order) < len(events.txn):
         return Decision(False, refutation=refute_pruned(pruned))
     guessed = GreedyScheduler(
@@ -132,6 +136,7 @@ def _to_certificate(events: EventGraph, order: Sequence[int], absent: Sequence[i
 
 
 def _refine(pruned: PrunedGraph, order: list[int], wrong: list[OrderError], budget: int) -> Decision:
+    """Turn errors into variables and solve again, until an order has no error, the choices contradict each other or the budget is spent."""
     events, graph = pruned.events, OrderedGraph(order, pruned.source, pruned.target, pruned.tag)
     choices = Choices(events, graph)
     search = choices.search
@@ -153,8 +158,12 @@ def _refine(pruned: PrunedGraph, order: list[int], wrong: list[OrderError], budg
 
 
 def _add_choice(choices: Choices, values: Sequence[int], wrong: OrderError) -> bool:
-    """Add the choice that would have prevented this error. Return False if this round has added it already."""
+    """Add the choice that would have prevented this error. Return False if this round has added it already.
+
+    `values` is the solver's assignment under which the error occurred.
+    """
     chains, count = choices.events.chains, len(choices.all)
+    # Two writers of a key overlapped, so their chains must be ordered.
     if wrong.reader is None:
         choices.order_literal(chains.of[wrong.key, wrong.found], chains.of[wrong.key, wrong.other])
         return len(choices.all) > count
@@ -173,9 +182,12 @@ def _add_choice(choices: Choices, values: Sequence[int], wrong: OrderError) -> b
     saw = ReadFrom(reader, key, writer)
     following = chains.after.get((key, writer))
     position = choices.graph.place
+    # The version directly after the chosen one committed too early: the reader must precede it.
     if following is not None and position[choices.events.commit[following]] < position[choices.events.start[reader]]:
         return choices.add_overwritten(saw, following)
+    # The chosen version is in the middle of its chain, so another chain was interleaved with it. Order the two chains.
     if writer != START and following is not None:
         choices.order_literal(chains.of[key, writer], chains.of[key, found])
         return len(choices.all) > count
+    # Otherwise the version was replaced by another chain, so the reader must precede that chain's first writer.
     return choices.add_overwritten(saw, chains.of[key, found].head)

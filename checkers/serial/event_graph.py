@@ -4,14 +4,15 @@ Serializability and snapshot isolation both become one question: can a graph wit
 transaction is one event. Under snapshot isolation it is two, a start and a commit. The versions that it read or overwrote were committed
 before its start, and the versions that overwrote its reads were committed after its start.
 
-Invariant: the starts and commits can be ordered if and only if (order ∪ wr ∪ ww) ; rw? is acyclic. An rw edge leaves a start and ends at a
-commit, from which only other kinds continue, so a cycle of events never has two adjacent rw edges.
+Invariant: the starts and commits can be ordered if and only if every cycle of transactions has two adjacent rw edges, that is, if (order ∪
+wr ∪ ww) ; rw? is acyclic. An rw edge leaves a start and ends at a commit, from which only other kinds continue, so a cycle of events never
+has two adjacent rw edges.
 
 Example: write skew, A -rw-> B -rw-> A, is a cycle if each transaction is one event. With two events it only says that each starts before
 the other commits, which snapshot isolation allows.
 
 Helper nodes keep the graph linear in size: one for each run of completions (real time), and one for all readers of a version. A path
-through a helper is one edge in the explanation.
+through a helper is one edge in the explanation. A "chain" is a run of versions of a key whose order is certain (chains.py).
 
 Source: Viper, EuroSys 2023 (BC-polygraphs); Cerone & Gotsman 2018.
 """
@@ -119,6 +120,8 @@ class EventGraph:
             if not begins:
                 batch.append(number)
                 continue
+            # The first invocation after a run of completions creates their helper. Every invocation follows the newest
+            # helper.
             if batch:
                 node = self.add_helper()
                 if newest != HELPER:
@@ -138,6 +141,7 @@ class EventGraph:
                 self._add_edges([commit[source]] * len(readers), [start[reader] for reader in readers], EdgeReason(WR, key))
             if following is not None:
                 self._add_edges([start[reader] for reader in readers], [commit[following]] * len(readers), EdgeReason(RW, key, source))
+        # A transaction that read a version and overwrote it needs only the wr edge, which also orders the two writes.
         for (key, source), update in self.chains.after.items():
             if source != START:
                 self._add_edge(commit[source], start[update], EdgeReason(WR, key))
@@ -158,6 +162,8 @@ class EventGraph:
                     for edge in self.edges_if_before(chains[0], chain):
                         self._add_edge(*edge)
         null_readers = self.chains.seen_by.get((key, START), ())
+        # No chain is known to come first, but all of them come after null. Its readers therefore precede each chain's first
+        # commit.
         if null_readers and not chains[0].initial:
             node = self._join_readers(key, START, null_readers)
             for chain in chains:
@@ -174,6 +180,8 @@ class EventGraph:
 
     def edges_if_before(self, first: Chain, second: Chain) -> list[tuple[int, int, EdgeReason]]:
         """Return the edges that hold if chain `first` precedes chain `second`."""
+        # The second chain overwrites the first one's last version, so it follows that version's writer (ww) and readers
+        # (rw).
         edges = [(self.commit[first.last], self.start[second.head], EdgeReason(WW, first.key))]
         if first.number in self.readers:
             edges.append((self.readers[first.number], self.commit[second.head], EdgeReason(RW, first.key, first.last)))

@@ -1,7 +1,8 @@
 """Explain why there is no order: name the transactions, give a sentence for each edge, and show the result of every choice.
 
-The verifier checks the same witness. If all cycles of a refutation have one type, that anomaly is present under every version order. If
-they differ, only the requested model and those that forbid every one of the cycles are certainly violated.
+A refutation (refute.py) is a set of cycles, each of which exists under certain choices, such that every combination of choices has one. The
+verifier checks the same witness. If all cycles of a refutation have one type, that anomaly is present under every version order. If they
+differ, only the requested model and those that forbid every one of the cycles are certainly violated.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ def classify_refutation(refutation: Refutation) -> tuple[str, frozenset[str]]:
     models = frozenset.intersection(*(ruled_out([type_]) for type_ in types))
     suffix = next((suffix for suffix in ("-realtime", "-process") if any(type_.endswith(suffix) for type_ in types)), "")
     bases = {type_.removesuffix("-realtime").removesuffix("-process") for type_ in types}
+    # The cycles look like G0 or G1c, but rest on an order of versions that weaker models do not promise. So claim less.
     if not bases - {"G0", "G1c"} and _depends_on_chains(refutation):
         return "not-snapshot-isolated" + suffix, models & ruled_out(["G-single-item" + suffix])
     if len(bases) == 1:
@@ -161,6 +163,7 @@ def explain_refutation(refutation: Refutation, txns: Sequence[Txn]) -> Explanati
 
 
 def _build_witness_cycle(ring: ConditionalCycle, refutation: Refutation, txn_names: TxnNames, choices: dict[Choice, int]) -> dict[str, Any]:
+    """Return the witness entry for a cycle. Its choices are numbered in `choice_numbers`, which is extended as needed."""
     when = [[choices.setdefault(choice, len(choices)), holds] for choice, holds in ring.when]
     edges = [
         {

@@ -4,6 +4,8 @@ An order that explains every read shows validity however it was found. Most vali
 others the search starts from a nearly right order. The guess always respects the certain edges; whether it explains the reads is checked
 afterwards. The scheduler follows an estimate of when each transaction took effect: its real-time position or, in a file of sessions, how
 far its session had progressed.
+
+A node is the start or commit of a transaction (event_graph.py), and a chain a run of versions of a key whose order is certain (chains.py).
 """
 
 from __future__ import annotations
@@ -25,6 +27,7 @@ def topological_order(count: int, source: list[int], target: list[int]) -> list[
         out[a].append(b)
         in_degree[b] += 1
     order = [node for node in range(count) if not in_degree[node]]
+    # Kahn's algorithm. The list grows while it is iterated, so it also serves as the queue.
     for node in order:
         for following in out[node]:
             in_degree[following] -= 1
@@ -53,7 +56,7 @@ class GreedyScheduler:
     """The scheduler. A node waits while it would overwrite a version yet to be read; if all nodes wait, the most urgent runs."""
 
     def __init__(self, events: EventGraph, order: Sequence[int], edges: Iterable[tuple[int, int]], hint: list[float]) -> None:
-        """`order` is a topological order of `edges`, and `hint` the estimated time of each node."""
+        """`order` is a topological order of `edges`, and `estimated_time` has an entry for each node."""
         self.events, self.chains = events, events.chains
         count = len(order)
         self._out: list[list[int]] = [[] for _ in range(count)]
@@ -88,8 +91,11 @@ class GreedyScheduler:
         placed = [False] * len(self._in_degree)
         found: list[int] = []
         while ready or waiting:
+            # If every remaining node is blocked, run the most urgent one anyway. The search will repair the errors that this
+            # causes.
             forced = not ready
             _, _, node = heappop(waiting if forced else ready)
+            # A node that was blocked can be in both heaps, so it may have run already.
             if placed[node]:
                 continue
             key = None if forced else self._blocking_key(node)
@@ -99,6 +105,7 @@ class GreedyScheduler:
                 continue
             placed[node] = True
             found.append(node)
+            # Retry the nodes that were waiting for the keys that have changed.
             for changed in self._run_node(node):
                 for parked in self._parked.pop(changed, ()):
                     heappush(ready, self._heap_entry(parked))

@@ -47,6 +47,8 @@ class OrderedGraph:
 
     def add(self, source: int, target: int, literal: int) -> list[int] | None:
         """Add an edge and return None, or refuse it and return the path from `target` to `source` with which it would form a cycle."""
+        # The edge points backwards. Any path from target to source stays between their positions, so only that range is
+        # searched.
         if self.place[source] > self.place[target]:
             ahead = self._descendants(target, self.place[source])
             if source in ahead:
@@ -63,6 +65,7 @@ class OrderedGraph:
     def truncate_edges(self, count: int) -> None:
         """Remove all but the first `count` edges."""
         while len(self.source) > count:
+            # The newest edge is also the last entry in the lists of both its ends.
             self.out[self.source.pop()].pop()
             self.into[self.target.pop()].pop()
             self.literal.pop()
@@ -92,7 +95,7 @@ class OrderedGraph:
         return found
 
     def _reorder(self, ahead: set[int], behind: set[int]) -> None:
-        """Reassign the positions of both sets so that `behind` precedes `ahead`, keeping the order within each."""
+        """Reassign the positions of both sets so that `ancestors` precede `descendants`, keeping the order within each."""
         place = self.place
         nodes = sorted(behind, key=place.__getitem__) + sorted(ahead, key=place.__getitem__)
         places = sorted(place[node] for node in nodes)
@@ -102,6 +105,7 @@ class OrderedGraph:
     def path(self, start: int, end: int) -> list[int]:
         """Return the edges of a path with the fewest choices, and among those the shortest. Only nodes between its ends are visited."""
         place, limit = self.place, self.place[end]
+        # Dijkstra's algorithm, with the cost (edges that depend on a choice, all edges).
         best = {start: (0, 0)}
         via_edge: dict[int, int] = {}
         waiting = [(0, 0, start)]

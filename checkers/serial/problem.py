@@ -82,6 +82,7 @@ class Problem:
         self.findings: list[Finding] = []
         self._finals: dict[tuple[Hashable, Hashable], list[int]] = {}  # (key, value) -> its possible writers
         for txn, body in zip(txns, self.bodies):
+            # A transaction with unknown outcome that contradicts itself cannot have committed, so it is no possible writer.
             if txn.outcome != FAIL and not (body.trouble and txn.outcome != OK):
                 for item in body.writes.items():
                     self._finals.setdefault(item, []).append(txn.number)
@@ -109,6 +110,7 @@ class Problem:
                 self.writers.setdefault(key, []).append(number)
 
     def _sources(self, reader: int, key: Hashable, value: Hashable) -> list[int]:
+        """Return the possible writers of a value, other than the reader itself. START is among them if the value is null."""
         found = self._finals.get((key, value), [])
         if value is None:
             found = [START, *found]
@@ -175,6 +177,7 @@ class Problem:
                     self.findings.append(self._classify_unexplained(txn.number, *item))
 
     def _classify_unexplained(self, reader: int, key: Hashable, value: Hashable) -> Finding:
+        """Return the anomaly for a read without a possible writer, depending on who wrote the value."""
         wrote = [txn for txn in self.txns if any(m.kind == WRITE and m.key == key and m.value == value for m in txn.mops)]
         others = [txn for txn in wrote if txn.number != reader]
         for txn in others:
@@ -182,6 +185,8 @@ class Problem:
                 return Finding("G1b", (txn.number, reader), key, value)
         for txn in others:
             if txn.outcome != FAIL:
+                # Its final write would explain the read, but it was dropped for a read of its own. That read is the real
+                # anomaly.
                 return self._explain_dropped(txn.number)
         if others:
             return Finding("G1a", (others[0].number, reader), key, value)

@@ -1,6 +1,8 @@
 """Find, in bulk, the pairs of chains whose order is already forced.
 
-The search would find these pairs one by one. A transitive closure settles nine in ten of them in a tenth of a second.
+A chain is a run of versions of a key whose order is certain (chains.py). A pair of chains of one key is "settled" once its order is known,
+and "open" until then. The search would settle these pairs one by one. A transitive closure settles nine in ten of them in a tenth of a
+second.
 
 Idea: if the edges of "a before b" would close a cycle with certain edges, then b precedes a, and those edges become certain too. This is
 repeated in rounds. Invariant: every added edge holds in every valid order, and depends only on pairs settled in earlier rounds, so it can
@@ -9,7 +11,7 @@ be explained without circularity.
 Example: A and B both write x without reading it, and B reads y from A. "B before A" would close a cycle with that wr edge, so A's x comes
 first, and its readers precede B.
 
-Reachability is stored as bits of integers, only for the nodes that some pair needs. Many pairs are tested with numpy.
+Reachability is stored as bits of integers, only for the four "end nodes" of each chain (see `end_nodes`). Many pairs are tested with numpy.
 
 Source: Tan et al., Cobra, OSDI 2020 (pruning).
 """
@@ -79,6 +81,8 @@ class PrunedGraph:
             if not found.news:
                 return
             self.order = topological_order(len(self.events.txn), self.source, self.target)
+            # Stop if the new edges close a cycle, or if many pairs are open and this round settled too few to be worth
+            # another.
             if len(self.order) < len(self.events.txn) or (
                 found.left > MAX_PLAIN_PAIRS and len(found.news) * MIN_PROGRESS_RATIO < found.left
             ):
@@ -89,6 +93,7 @@ class PrunedGraph:
         numbers = {-2 - tag for tag in tags if tag < -1}
         waiting = sorted(numbers)
         while waiting:
+            # A pair was settled because a path ruled out its opposite order. The pairs on that path are needed too.
             one = self.settled[waiting.pop()]
             for tag in self.forbidding_path(one.second, one.first, one.round):
                 if tag < -1 and -2 - tag not in numbers:
@@ -97,11 +102,12 @@ class PrunedGraph:
         return [self.settled[number] for number in sorted(numbers)]
 
     def forbidding_path(self, first: Chain, second: Chain, before: int) -> list[int]:
-        """Return the edge tags of a shortest path that rules out `first` preceding `second`, using only rounds before `before`."""
+        """Return the edge tags of a shortest path that rules out `first` preceding `second`, using only rounds before `round_limit`."""
         out: dict[int, list[tuple[int, int]]] = {}
         for source, target, tag in zip(self.source, self.target, self.tag):
             if tag == -1 or self.settled[-2 - tag].round < before:
                 out.setdefault(source, []).append((target, tag))
+        # The order is ruled out if one of its edges has a path back from its target to its source.
         paths = [_find_path_tags(out, target, source) for source, target, _ in self.events.edges_if_before(first, second)]
         return min((path for path in paths if path is not None), key=len)
 
@@ -146,6 +152,7 @@ class Closure:
             out[source].append(target)
         self.reach = [0] * len(out)
         self.place = {node: place for place, node in enumerate(pruned.order) if node in self.column}
+        # In reverse topological order, the bits of all successors are complete before a node needs them.
         for node in reversed(pruned.order):
             bits = 1 << self.column[node] if node in self.column else 0
             for following in out[node]:
@@ -180,6 +187,7 @@ class RoundResult(NamedTuple):
 
 
 def _list_pairs(keys: Iterable[Sequence[Chain]]) -> PlainPairs:
+    """Return all pairs of chains of each key. An initial chain certainly comes first, so it is in no pair."""
     return PlainPairs([(a, b) for chains in keys for i, a in enumerate(chains) if not a.initial for b in chains[i + 1 :]])
 
 
@@ -194,6 +202,7 @@ class PlainPairs:
         left: list[tuple[Chain, Chain]] = []
         newly_settled: list[tuple[tuple[Chain, Chain], list[tuple[int, int]]]] = []
         for pair in self._pairs:
+            # An order remains possible unless one of its edges would close a cycle.
             orders = [
                 order
                 for order in (pair, pair[::-1])
@@ -231,6 +240,7 @@ class ArrayPairs:
         self._known: list[np.ndarray] = []
         while at < len(chains):
             count = len(events.chains.by_key[chains[at].key])
+            # All pairs of this key's chains, except those with an initial chain, which certainly comes first.
             a, b = np.triu_indices(count, 1)
             keep = a >= int(chains[at].initial)
             firsts.append(a[keep] + at)
@@ -244,6 +254,7 @@ class ArrayPairs:
         """Check all remaining pairs once."""
         import numpy as np
 
+        # Copy the bit sets into a byte matrix, one row per end node, so that all pairs can be tested at once.
         width = (len(closure.column) + 7) // 8
         joined = b"".join(closure.reach[node].to_bytes(width, "little") for node in closure.column)
         rows = np.frombuffer(joined, np.uint8).reshape(len(closure.column), width)
@@ -262,6 +273,7 @@ class ArrayPairs:
             return RoundResult((self._chains[a[dead[0]]], self._chains[b[dead[0]]]), [], 0)
         one = not_ab | not_ba
         first, second = np.where(not_ba, a, b)[one], np.where(not_ba, b, a)[one]
+        # Add only the edges that the graph and the other settled pairs do not already imply.
         lacks_last = ~reach(last[first], head_start[second])
         lacks_read = self._read[first] & ~reach(readers[first], head_commit[second])
         fresh = self._is_direct(first, second, closure) & (lacks_last | lacks_read)

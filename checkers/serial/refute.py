@@ -1,8 +1,12 @@
 """Build a small refutation: a set of cycles with at least one for every combination of choices.
 
+The choices are those of choices.py: the order of two chains of versions, the writer that a read saw, and whether a transaction committed.
+An `Item` is one unit that can be kept or dropped: a pair of chains, a read with all its possible writers, or an rw edge that depends on
+those. An edge's "tag" says which pair prune.py settled to add it, or is CERTAIN.
+
 An invalid verdict names the transactions and the reason for every edge, and unneeded choices only confuse. Each cycle holds under the
-choices that added its edges. To minimise the set, each choice is dropped in turn and the solver is run again; if the rest is still
-contradictory, that choice was not needed. Each cycle has the fewest choices and then the fewest edges (incremental_order.py).
+choices that added its edges. To minimise the set, each item is dropped in turn and the solver is run again; if the rest is still
+contradictory, that item was not needed. Each cycle has the fewest choices and then the fewest edges (incremental_order.py).
 """
 
 from __future__ import annotations
@@ -28,7 +32,10 @@ Item = ChainOrder | Read | Overwritten
 
 
 class Step(NamedTuple):
-    """An edge between transactions. `kind` is ww, wr, rw, process, realtime or `FIRST`; `key` and `source` are as in event_graph.py."""
+    """An edge from transaction `first` to `second`. `kind` is WW, WR, RW, PROCESS, REALTIME or FIRST_TXN.
+
+    `key` and `source` are as in `EdgeReason` in event_graph.py.
+    """
 
     first: int
     kind: int
@@ -66,6 +73,7 @@ def _find_shortest_cycle(
     for a, b, mark in zip(source, target, tag):
         if a not in outside and b not in outside:
             out.setdefault(a, []).append(b)
+            # Of parallel edges, prefer a certain one, or else the one settled earliest: those have the largest tags.
             tags[a, b] = max(mark, tags.get((a, b), mark))
     best: list[int] | None = None
     for start in _trim_to_cycles(out)[:MAX_CYCLE_STARTS]:
@@ -115,6 +123,7 @@ def _cycle_through(out: dict[int, list[int]], start: int, shorter_than: int | No
 def refute_pruned(pruned: PrunedGraph) -> Refutation:
     """Return the refutation when pruning found a cycle, or a pair for which neither order is possible."""
     events = pruned.events
+    # Collect the pairs that the contradiction rests on, and let the solver derive it again from only those.
     if pruned.dead is not None:
         a, b = pruned.dead
         last = pruned.settled[-1].round + 1 if pruned.settled else 1
@@ -145,6 +154,7 @@ def _chain_order(a: Chain, b: Chain) -> ChainOrder:
 
 def _minimize(events: EventGraph, items: list[Item]) -> Refutation:
     """Drop the choices that the contradiction does not need, and express it in terms of transactions."""
+    # Start from the certain edges alone, so that every other edge in the result comes from an explicit choice.
     order = topological_order(len(events.txn), events.source, events.target)
     graph = OrderedGraph(order, events.source, events.target, [CERTAIN] * len(events.source))
     choices = _solve_subset(events, graph, items, None)
@@ -153,6 +163,7 @@ def _minimize(events: EventGraph, items: list[Item]) -> Refutation:
     for item in list(items):
         if tries == MAX_DROP_ATTEMPTS:
             break
+        # An earlier drop may have removed this item too, since only the items that the new contradiction uses are kept.
         if item in items:
             tries += 1
             smaller = _solve_subset(events, graph, [other for other in items if other != item], TRY_BUDGET)
@@ -192,6 +203,7 @@ def _solve_subset(events: EventGraph, graph: OrderedGraph, items: Sequence[Item]
         if isinstance(item, ChainOrder):
             fresh.order_literal(chains[item.first], chains[item.second])
     for item in items:
+        # Such an edge follows from other choices, so it can be added only if those were kept.
         if isinstance(item, Overwritten) and item.saw in fresh.number and _has_required_order(fresh, item):
             fresh.add_overwritten(item.saw, item.writer)
     return fresh if fresh.search.run(budget) is False else None
@@ -204,11 +216,13 @@ def _has_required_order(choices: Choices, item: Overwritten) -> bool:
 
 
 def _build_refutation(choices: Choices) -> Refutation:
+    """Express the solver's contradiction as cycles between transactions, each with the choices under which it exists."""
     rings: list[ConditionalCycle] = []
     chains: dict[int, Chain] = {}
     for clause in _minimal_cycles(choices):
         when: dict[tuple[ChainOrder | ReadFrom | Committed, bool], None] = {}
         for literal in sorted({literal for _, _, literal in clause.edges if literal != CERTAIN}):
+            # Name the choices behind each edge. An even literal means that the choice is true.
             for cause in choices.underlying_literals(literal):
                 choice = choices.all[cause >> 1]
                 assert not isinstance(choice, Overwritten)
@@ -244,11 +258,13 @@ def _to_steps(events: EventGraph, edges: Sequence[tuple[int, int, int]], choices
 
     A path through helpers becomes one step, and an edge from a transaction's start to its commit becomes none.
     """
+    # A certain edge may have several reasons. Take the one with the smallest kind.
     sure: dict[tuple[int, int], EdgeReason] = {}
     wanted = {edge[:2] for edge in edges if edge[2] == CERTAIN}
     for source, target, why in zip(events.source, events.target, events.why):
         if (source, target) in wanted and ((source, target) not in sure or why.kind < sure[source, target].kind):
             sure[source, target] = why
+    # Begin at a transaction, so that no path through helpers is cut in two.
     at = next(i for i, edge in enumerate(edges) if events.txn[edge[0]] != HELPER)
     steps: list[Step] = []
     first = events.txn[edges[at][0]]
@@ -264,6 +280,7 @@ def _to_steps(events: EventGraph, edges: Sequence[tuple[int, int, int]], choices
 
 
 def _edge_reason(choices: Choices | None, source: int, target: int, literal: int) -> EdgeReason:
+    """Return the reason for an edge that a literal added."""
     assert choices is not None
     choice = choices.all[literal >> 1]
     if isinstance(choice, ChainOrder):

@@ -80,6 +80,7 @@ class Solver:
         self._add(list(literals), ())
 
     def _add(self, literals: list[int], learned_from: tuple[int, ...]) -> int:
+        """Store and watch a clause, and return its number. If it is already violated, fail; if it implies a literal, assign that."""
         number = len(self.clauses)
         self.clauses.append(literals)
         self.derived_from.append(learned_from)
@@ -95,10 +96,12 @@ class Solver:
         return number
 
     def _watch_order(self, literal: int) -> tuple[int, int]:
+        """Return a sort key that puts literals that are not false first, then the false ones from the highest level down."""
         variable = literal >> 1
         return (-self._level[variable] if self._has_value(literal, 0) else -len(self._level_starts) - 1, literal)
 
     def _has_value(self, literal: int, value: int) -> bool:
+        """Return whether the literal is assigned and has this value, 1 for true or 0 for false."""
         return self.value[literal >> 1] == value ^ (literal & 1) if self.value[literal >> 1] >= 0 else False
 
     def _assign(self, literal: int, reason: int) -> None:
@@ -118,6 +121,7 @@ class Solver:
             conflict = self._propagate()
             if conflict is not None:
                 self.conflicts += 1
+                # A conflict without any decision cannot be undone, so there is no solution.
                 if not self._level_starts:
                     self._collect_unsat_core(conflict)
                     break
@@ -129,6 +133,7 @@ class Solver:
         return False
 
     def _decide(self) -> bool:
+        """Open a new level and assign the most active unassigned variable. Return False if there is none."""
         while self._open:
             variable = heappop(self._open)[1]
             if self.value[variable] < 0:
@@ -154,6 +159,7 @@ class Solver:
         return None
 
     def _add_cycle_clause(self, path: Sequence[int], closing: tuple[int, int, int]) -> int:
+        """Add the clause that not all literals on this cycle are true, and return its number. Certain edges contribute none."""
         graph = self.graph
         edges = (closing, *((graph.source[edge], graph.target[edge], graph.literal[edge]) for edge in path))
         clause = CycleClause(sorted({negated(literal) for _, _, literal in edges if literal >= 0}))
@@ -211,6 +217,8 @@ class Solver:
                 else:
                     used.append(~variable)  # assigned at level 0: not in the clause, but part of its derivation
             while True:
+                # Find the latest assignment of this level that is involved. Unless it is the only one left, its reason is
+                # resolved next.
                 at -= 1
                 if self._trail[at] >> 1 in seen and self._level[self._trail[at] >> 1] == level:
                     break
@@ -219,6 +227,7 @@ class Solver:
                 break
             clause = self._reason[self._trail[at] >> 1]
         self._weight *= ACTIVITY_GROWTH
+        # At the highest level of the other literals, the new clause implies the negation of that last assignment.
         point = negated(self._trail[at])
         back = max((self._level[literal >> 1] for literal in learned), default=0)
         self._backtrack(back)
@@ -235,6 +244,7 @@ class Solver:
                     heappush(self._open, (-self._activity[other], other))
 
     def _backtrack(self, level: int) -> None:
+        """Undo all assignments above this level, and remove the edges that they added."""
         if len(self._level_starts) <= level:
             return
         trail, edges = self._level_starts[level]

@@ -20,6 +20,15 @@ UNSEEN = object()
 
 
 class _Txn(NamedTuple):
+    """A transaction as the history has it. Keys and values are strings from `_typed_json`.
+
+    quote       its micro-ops as a witness quotes them
+    reads       key -> its first read of a key that it had not written
+    writes      key -> its last write
+    everything  all micro-ops as (f, key, value); the value is UNSEEN for a read without a result
+    sound       whether its reads agree with its own earlier micro-ops
+    """
+
     call: int
     ret: int | None
     outcome: str
@@ -74,8 +83,11 @@ class _HistoryIndex:
                 self.wrote.setdefault(item, []).append(txn.call)
         self.possible = {t.call for t in self.txns.values() if t.outcome == "ok" or (t.outcome == "info" and t.sound)}
         infos = [t for t in self.txns.values() if t.outcome == "info"]
+        # A transaction with unknown outcome cannot have committed if one of its reads has no possible writer. Removing it
+        # may affect others.
         while impossible := {t.call for t in infos if t.call in self.possible and not all(self.sources(t, key) for key in t.reads)}:
             self.possible -= impossible
+        # The only possible writer of a committed transaction's read has committed too.
         self.certain = {t.call for t in self.txns.values() if t.outcome == "ok"}
         fresh = self.certain
         while fresh:
@@ -132,6 +144,11 @@ def verify_witness(history: History, anomaly: Anomaly) -> bool:
 
 
 def _parse_choice(choice: dict[str, Any], quoted_txns: Mapping[str, _Txn]) -> tuple[Any, ...]:
+    """Return a choice as a tuple, with transactions given by their invocation index.
+
+    The forms are ("order", key, first writer, second writer), ("saw", key, reader, writer or None) and ("committed", "", transaction,
+    None). An "assumption" is such a tuple followed by whether the choice is true.
+    """
     if choice["kind"] == "order":
         return ("order", _typed_json(choice["key"]), quoted_txns[choice["first"]].call, quoted_txns[choice["second"]].call)
     if choice["kind"] == "saw":
@@ -178,6 +195,7 @@ def _is_ordered(index: _HistoryIndex, key: str, first: int, second: int, assumpt
         return True
     if mine[-1] is None and other[-1] is not None:
         return True  # first's chain begins at the initial null, so it precedes all others
+    # Otherwise an assumed order must apply. A chain is identified by its oldest member, the last in the list.
     for kind, of, a, b, holds in assumptions:
         if kind == "order" and of == key:
             begin, end = (a, b) if holds else (b, a)
@@ -194,10 +212,12 @@ def _covers_all_choices(
     index: _HistoryIndex, witness: dict[str, Any], choices: list[tuple[Any, ...]], quoted_txns: Mapping[str, _Txn]
 ) -> bool:
     """Return whether no combination of choices avoids all cycles, given that every read saw one of its possible writers."""
+    # To avoid a cycle, at least one of its conditions must be false. A literal is (choice, value).
     clauses = [frozenset(((choices[number], not holds) for number, holds in cycle["when"])) for cycle in witness["cycles"]]
     for read in witness["reads"]:
         reader, key = quoted_txns[read["reader"]], _typed_json(read["key"])
         sources = index.sources(reader, key)
+        # A committed reader saw one of its possible writers, and a writer that was seen has committed.
         not_committed = [] if reader.call in index.certain else [(("committed", "", reader.call, None), False)]
         clauses.append(frozenset([*((("saw", key, reader.call, source), True) for source in sources), *not_committed]))
         for source in sources:
@@ -214,6 +234,7 @@ def _is_satisfiable(clauses: list[frozenset[tuple[Any, bool]]]) -> bool:
     for atom, value in sorted(shortest, key=str):
         if _is_satisfiable([clause - {(atom, not value)} for clause in clauses if (atom, value) not in clause]):
             return True
+        # That literal cannot be true, so continue with it false.
         clauses = [clause - {(atom, value)} for clause in clauses if (atom, not value) not in clause]
     return False
 
@@ -228,6 +249,7 @@ def _classify_cycle(edges: list[dict[str, Any]]) -> tuple[str, str]:
 
 
 def _matches_type(type_: str, kinds: set[tuple[str, str]]) -> bool:
+    """Return whether the anomaly's type is the right name for cycles of these (base type, suffix) pairs."""
     suffix = max((suffix for _, suffix in kinds), key=["", "-process", "-realtime"].index)
     bases = {base for base, _ in kinds}
     if not bases - {"G0", "G1c"} and type_ == "not-snapshot-isolated" + suffix:

@@ -1,7 +1,10 @@
 """The dependency graph of all transactions as arrays: test it for cycles together with real time, and find its components.
 
 The list and register checkers infer their edges in different ways and then ask these same questions, which graph_kernels.py answers. Edges
-that real time implies may be left out. Vertices numbered after the transactions are helpers.
+that real time implies may be left out. Vertices numbered after the transactions are helpers: they stand for no transaction, and only let a
+few edges express many.
+
+call[t] and ret[t] are the positions in the history of transaction t's invocation and completion.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ class Components(NamedTuple):
     """Arrays with one entry per transaction.
 
     component  its strongly connected component in the whole graph
-    rank       its component in the graph without rw edges
+    rank       its component in the graph without rw edges; this number never increases along an edge of that graph
     cyclic     whether its component contains other transactions
     """
 
@@ -49,12 +52,14 @@ def is_acyclic(graph: Graph, call: Ints, ret: Ints) -> bool:
 
 
 def find_components(graph: Graph, lines: int, call: Ints, ret: Ints, committed: Flags) -> Components:
-    """Return the components of dependencies and real time, with and without rw edges. `lines` is the number of ops."""
+    """Return the components of dependencies and real time, with and without rw edges."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import fill_realtime_chain
 
     txns = len(call)
+    # Each transaction adds at most three edges to the real-time chain: one into it, one out of it, and one between
+    # helpers.
     source, target = np.empty(3 * txns + 3, np.int32), np.empty(3 * txns + 3, np.int32)
     edges, helpers = fill_realtime_chain(lines, call, ret, committed, NEVER, graph.vertices, source, target)
     found = []
@@ -76,6 +81,7 @@ def label_components(count: int, source: Any, target: Any) -> Int32s:
 
 
 def _build_adjacency(count: int, source: Int32s, target: Int32s) -> tuple[Ints, Int32s]:
+    """Return (offset, successors), such that the successors of v are successors[offset[v] : offset[v + 1]]."""
     import numpy as np
 
     from splitbrain.checkers.transactions.graph_kernels import fill_adjacency

@@ -48,9 +48,12 @@ class Automaton(NamedTuple):
 class ComponentGraph:
     """The transactions of one component and the dependencies among them. A vertex is an index into `members`.
 
-    following  per vertex: its edges as (target, kind)
-    rank       per vertex: its component in the graph without rw edges; never increases along an edge other than rw
-    sessions   process -> its vertices in order of invocation; `session_index` is each vertex's position there
+    members       the numbers of the component's transactions
+    following     per vertex: its edges as (target, kind)
+    call, ret     per vertex: the positions in the history of its invocation and completion
+    acknowledged  per vertex: whether its outcome is ok
+    rank          per vertex: its component in the graph without rw edges; never increases along an edge other than rw
+    sessions      process -> its vertices in order of invocation; `session_index` is each vertex's position there
     """
 
     def __init__(
@@ -116,8 +119,8 @@ class ComponentGraph:
     ) -> Path | None:
         """Return a shortest accepted simple path from `start` to a vertex for which `accept` is true, or None.
 
-        The path has at most `limit` edges. It uses only vertices numbered `floor` or higher and, if `rank` is given, only those whose rank
-        is at least `low`. A path that visits a vertex twice is skipped, and the search continues with longer ones.
+        The path has at most `max_edges` edges. It uses only vertices numbered `floor` or higher and, if `rank` is given, only those whose
+        rank is at least `low`. A path that visits a vertex twice is skipped, and the search continues with longer ones.
         """
         table, states = automaton.table, len(automaton.table)
         accepting, sessions, place, process = automaton.good, self.sessions, self.session_index, self.process
@@ -126,6 +129,7 @@ class ComponentGraph:
         walked: set[tuple[int, int]] = set()
         frontier = [start * states + automaton.start]
         depth = 0
+        # Expand one level per round, so the first accepted path is a shortest one.
         while frontier and depth < limit:
             depth += 1
             reached: list[int] = []
@@ -133,6 +137,7 @@ class ComponentGraph:
                 vertex, state = divmod(node, states)
                 row = table[state]
                 edges = self.following[vertex]
+                # Process edges are generated on demand. None leaves a transaction with unknown outcome.
                 if row[PROCESS] >= 0 and self.acknowledged[vertex]:
                     edges = edges + self._process_edges(sessions[process[vertex]], place[vertex], row[PROCESS], walked)
                 for target, kind in edges:
@@ -144,6 +149,7 @@ class ComponentGraph:
                     if next_state in accepting and accept(target):
                         path = self._trace_path(parent, node, states)
                         path.append((vertex, kind, target))
+                        # Distinct product nodes may be the same vertex in different states, so the path may still repeat a vertex.
                         if _is_simple_path(path):
                             return path
                     if following not in parent:
@@ -153,9 +159,9 @@ class ComponentGraph:
         return None
 
     def _process_edges(self, session: list[int], at: int, state: int, walked: set[tuple[int, int]]) -> list[tuple[int, int]]:
-        """Return the process edges from session[at], stopping at the first successor already reached by a process edge in this state.
+        """Return the process edges from session[position], and record their targets in `reached_by_process`.
 
-        Everything after that successor was reached together with it.
+        Stop at the first successor that a process edge has already reached in this state: everything after it was reached together with it.
         """
         later = []
         for vertex in session[at + 1 :]:
@@ -166,6 +172,7 @@ class ComponentGraph:
         return later
 
     def _trace_path(self, parent: dict[int, tuple[int, int]], node: int, states: int) -> Path:
+        """Return the path from the start to a product node, by following `parent` backwards."""
         path: Path = []
         while True:
             before, kind = parent[node]

@@ -26,7 +26,7 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
     Components are numbered in reverse topological order: an edge between two components goes to the smaller number.
     """
     count = len(following)
-    # order: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
+    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
     # reach.
     order, low, component = [0] * count, [0] * count, [-1] * count
     stack: list[int] = []
@@ -37,6 +37,7 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
         clock += 1
         order[root] = low[root] = clock
         stack.append(root)
+        # `path` replaces recursion. Each entry keeps its iterator, so a vertex resumes with its next edge.
         path = [(root, iter(following[root]))]
         while path:
             vertex, edges = path[-1]
@@ -67,7 +68,7 @@ def strong_components(following: Sequence[Sequence[int]]) -> list[int]:
 
 
 def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tuple[int, int]]) -> list[list[int]]:
-    """Return adjacency lists of `edges` and the real-time order of `nodes`. Vertices are transaction numbers, then helpers."""
+    """Return adjacency lists of `edges` and the real-time order of `txn_numbers`. Vertices are transactions, then helpers."""
     following: list[list[int]] = [[] for _ in txns]
     for source, target in edges:
         following[source].append(target)
@@ -75,13 +76,15 @@ def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tu
     events = [(txns[node].call, node) for node in nodes]
     events += [(txns[node].ret, ~node) for _, node in list(events) if txns[node].ret != NEVER]
     events.sort()
-    newest, sealed = -1, True  # sealed: an invocation follows the newest helper, so the next completion needs a new one
+    newest, sealed = -1, True
     for _, node in events:
+        # An invocation follows every completion so far, and all of those reach the newest helper.
         if node >= 0:
             if newest >= 0:
                 following[newest].append(node)
                 sealed = True
             continue
+        # A completion must not join a helper that already leads to an invocation: it came after that invocation.
         if sealed:
             following.append([])
             if newest >= 0:
@@ -94,7 +97,7 @@ def with_real_time(txns: Sequence[Txn], nodes: Iterable[int], edges: Iterable[tu
 def cyclic_components(following: Sequence[Sequence[int]], count: int) -> list[list[int]]:
     """Return the components with more than one transaction, each sorted, in order of their first member.
 
-    The first `count` vertices are the transactions; helper vertices are left out.
+    The first `txn_count` vertices are the transactions; helper vertices are left out.
     """
     component = strong_components(following)
     members: dict[int, list[int]] = {}

@@ -73,14 +73,16 @@ def find_component_cycles(
 ) -> Iterator[Cycle]:
     """Yield one shortest cycle of each type that the component contains and that no other type found there implies.
 
-    `process` and `realtime` are the same component with the extra dependencies that can be inferred only by assuming process order or
-    real-time order. They default to `plain`. A cycle with such an inferred edge needs no real-time step of its own.
+    The first graph has the dependencies that hold without assumptions. The second and third are the same component with the extra
+    dependencies that can be inferred only by assuming process order or real-time order. Each defaults to the one before it. A cycle with
+    such an inferred edge needs no real-time step of its own.
     """
     process = process or plain
     realtime = realtime or process
     found: set[str] = set()
     for suffix, region in (("", plain), ("-process", process), ("-realtime", realtime)):
         for base in BASE_TYPES:
+            # Skip this type if one that implies it was already found, with this suffix or without a suffix.
             if any(other + other_suffix in found for other in IMPLIED_BY[base] for other_suffix in ("", suffix)):
                 continue
             path = _FINDERS[suffix][base](region)
@@ -90,6 +92,7 @@ def find_component_cycles(
                 path = inferred_path if path is None or (inferred_path is not None and len(inferred_path) < len(path)) else path
             if path is not None:
                 found.add(base + suffix)
+                # Rotate the cycle to begin at its smallest vertex, so that a cycle is always reported in the same way.
                 first = path.index(min(path))
                 members = region.members
                 steps = [(members[source], kind, members[target]) for source, kind, target in path[first:] + path[:first]]
@@ -102,6 +105,7 @@ def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Pa
     automaton = Automaton(table, 0, ACCEPT_START_STATE)
 
     def find(region: ComponentGraph) -> Path | None:
+        # Only vertices in a component of two or more, over the allowed edge kinds, lie on such a cycle.
         component = strong_components(region.adjacency(kinds))
         sizes: dict[int, int] = {}
         for number in component:
@@ -114,6 +118,7 @@ def _plain_cycle_finder(table: TransitionTable) -> Callable[[ComponentGraph], Pa
                 # start.
                 path = region.find_shortest_path(automaton, start, start.__eq__, limit, floor=start, rank=component, low=component[start])
                 best = path or best
+                # There are no self-loops, so no cycle is shorter than two edges.
                 if best is not None and len(best) == 2:
                     break
         return best
@@ -143,6 +148,7 @@ def _rw_cycle_finder(
             if not any(inside):
                 return None
         best: Path | None = None
+        # One search from v covers all rw edges into v: it stops at whichever of their sources is nearest.
         for target, sources in region.rw_sources_by_target().items():
             if allowed is not None and not inside[target]:
                 continue
@@ -175,6 +181,7 @@ def _nonadjacent_candidates(process: bool) -> Callable[[ComponentGraph], Iterabl
             product.append(plain + [target * 2 + 1 for target, kind in edges if kind == RW])
             product.append(plain)
         component = strong_components(product)
+        # In the split graph no walk has adjacent rw edges. Keep the components in which some rw edge lies on a cycle.
         cyclic = {
             component[vertex * 2]
             for vertex, edges in enumerate(region.following)
@@ -187,7 +194,7 @@ def _nonadjacent_candidates(process: bool) -> Callable[[ComponentGraph], Iterabl
 
 
 def _cyclic_candidates(process: bool) -> Callable[[ComponentGraph], Iterable[int]]:
-    """Return a function that lists the vertices on cycles of dependencies, including process edges if `process` is set."""
+    """Return a function that lists the vertices on cycles of dependencies, optionally including process edges."""
     kinds = frozenset({WW, WR, RW, PROCESS} if process else {WW, WR, RW})
 
     def candidates(region: ComponentGraph) -> Iterable[int]:
@@ -224,8 +231,10 @@ def _realtime_cycle_finder(automaton: Automaton) -> Callable[[ComponentGraph], P
 def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | None:
     """Return a vertex with an accepted path to a transaction that completed before the vertex was invoked, or None.
 
-    Starts are tried from the latest invocation to the earliest. A vertex only needs the latest invocation that reaches it, and the latest
-    one from another process, because order within a process is not a real-time step. So each (vertex, state) is visited at most twice.
+    Starts are tried from the latest invocation to the earliest. The later a start was invoked, the more completions precede it, so the
+    first start to reach a vertex is the best one for it. That start cannot close a cycle with a transaction of its own process, because
+    order within a process is not a real-time step. The best start from another process is therefore followed too. Each (vertex, state) is
+    visited at most twice.
     """
     table, states = automaton.table, len(automaton.table)
     # Per (vertex, state): the first start that reached it, and whether a start of another process has reached it too.
@@ -236,6 +245,7 @@ def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | 
         waiting = [start * states + automaton.start]
         while waiting:
             node = waiting.pop()
+            # An earlier start, which was invoked later, has already explored everything that this start could find from here.
             if visited_twice[node] or (first_start[node] >= 0 and region.process[first_start[node]] == process):
                 continue
             if first_start[node] < 0:
@@ -250,7 +260,7 @@ def _find_realtime_start(region: ComponentGraph, automaton: Automaton) -> int | 
     return None
 
 
-def _all_candidates(region: ComponentGraph) -> None:
+def _all_candidates(region: ComponentGraph) -> None:  # None means that every vertex is a candidate
     return None
 
 
@@ -265,6 +275,7 @@ def _build_finders(process: bool) -> dict[str, Callable[[ComponentGraph], Path |
         "G-nonadjacent-item": _rw_cycle_finder(
             Automaton(widen(NONADJACENT_RW), 1, frozenset({4})), False, _nonadjacent_candidates(process)
         ),
+        # Any way back will do: this search runs only if the two types above were not found.
         "G2-item": _rw_cycle_finder(Automaton(widen(ANY_DEPENDENCY), 0, ACCEPT_START_STATE), False, _cyclic_candidates(process)),
     }
 

@@ -1,7 +1,14 @@
 """The kinds of edges between transactions, and the type of a dependency graph.
 
-The list and register checkers infer edges in different ways; the cycle search sees only their kinds. The order of the kinds matters: if
-several dependencies join two transactions, the first of ww, wr, rw is used.
+    ww        b overwrote a version that a wrote
+    wr        b read a version that a wrote
+    rw        a read a version that b overwrote
+    process   the same process ran a before b
+    realtime  a completed before b was invoked
+
+Each is an edge from a to b; the first three are the dependencies. The list and register checkers infer edges in different ways; the cycle
+search sees only their kinds. The order of the kinds matters: if several dependencies join two transactions, the first of ww, wr, rw is
+used.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from splitbrain.harness.core.verdict import Anomaly
 
 
 def format_txn(name: str, txn: Txn, say: Callable[[Mop], str]) -> str:
-    """Format a transaction with its name, micro-ops, process and op indices. `say` formats one micro-op."""
+    """Format a transaction with its name, micro-ops, process and op indices. `format_mop` formats one micro-op."""
     ops = "–".join(f"#{index}" for index in txn.ops)
     outcome_note = "" if txn.outcome == "ok" else f", {txn.outcome}"
     return f"{name} = ({'; '.join(map(say, txn.mops))}) by process {txn.process}, {ops}{outcome_note}"
@@ -39,7 +39,10 @@ def list_ruled_out(type_: str) -> list[str]:
 def build_anomaly(
     type_: str, message: str, txns: dict[str, Txn], value: Callable[[Mop], Any], witness: dict[str, Any], key: Any = None
 ) -> Anomaly:
-    """Build an anomaly whose witness quotes these transactions by name. `value` returns what a micro-op wrote or read, as JSON."""
+    """Build an anomaly whose witness quotes these transactions by name.
+
+    `mop_to_json` returns what a micro-op wrote or read. The entries of `witness` are added to the anomaly's witness, next to "txns".
+    """
     ops = sorted({index for txn in txns.values() for index in txn.ops})
     quoted_txns = [
         {

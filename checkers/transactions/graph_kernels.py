@@ -6,7 +6,7 @@ Callers leave out every edge whose source returned before its target was called,
 time is then acyclic if and only if the graph itself is, and no transaction is reachable from one that was called after it returned. For
 example, if A returns at position 3 and B is called at position 5, a path from B to A closes a cycle.
 
-Arrays: edge e leads from source[e] to target[e]. `offset` and `following` hold the same edges in compressed sparse row form. call[t] and
+Arrays: edge e leads from source[e] to target[e]. `offset` and `successors` hold the same edges in compressed sparse row form. call[t] and
 ret[t] are the positions in the history of transaction t's invocation and completion.
 """
 
@@ -19,9 +19,9 @@ from splitbrain.harness.compiled.kernels import njit
 
 @njit(cache=True, nogil=True)
 def fill_adjacency(count, source, target, offset, following):  # type: ignore[no-untyped-def]
-    """Fill the zeroed `offset` and `following` so that the successors of v are following[offset[v] : offset[v + 1]]. O(V + E).
+    """Fill the zeroed `offset` and `successors` so that the successors of v are successors[offset[v] : offset[v + 1]].
 
-    This is a counting sort by source, which keeps the given order of each vertex's edges.
+    This is a counting sort by source, O(V + E), which keeps the given order of each vertex's edges.
     """
     for e in range(len(source)):
         offset[source[e] + 1] += 1
@@ -39,7 +39,7 @@ def is_acyclic_kernel(count, offset, following, call, ret):  # type: ignore[no-u
 
     Uses Kahn's topological sort (1962), O(V + E).
     """
-    # latest[v]: the latest invocation of any transaction that reaches v, including v. It is final once v is dequeued.
+    # latest_call[v]: the latest invocation of any transaction that reaches v, including v. It is final once v is dequeued.
     latest = np.full(count, -1, np.int64)
     for t in range(len(call)):
         latest[t] = call[t]
@@ -53,6 +53,7 @@ def is_acyclic_kernel(count, offset, following, call, ret):  # type: ignore[no-u
             ready[end] = v
             end += 1
     at = 0
+    # A vertex is queued once all its predecessors are done, and passes its latest invocation on to its successors.
     while at < end:
         v = ready[at]
         at += 1
@@ -70,9 +71,9 @@ def is_acyclic_kernel(count, offset, following, call, ret):  # type: ignore[no-u
 
 @njit(cache=True, nogil=True)
 def fill_realtime_chain(lines, call, ret, committed, never, first_helper, source, target):  # type: ignore[no-untyped-def]
-    """Write the edges of the real-time chain (see components.py) to `source` and `target`, and return (edges, helpers) as counts.
+    """Write the edges of the real-time chain (components.py) to `source` and `target`. Return the numbers of edges and helpers.
 
-    Helpers are numbered from `first_helper`. `lines` is the number of ops, and `never` the value of `ret` for an unknown outcome.
+    Helpers are numbered from `first_helper`. `never` is the value of `ret` for an unknown outcome.
     """
     # Per position in the history: t + 1 for the invocation of a committed transaction t, -(t + 1) for its completion.
     event = np.zeros(lines, np.int32)
@@ -86,11 +87,13 @@ def fill_realtime_chain(lines, call, ret, committed, never, first_helper, source
     for at in range(lines):
         t = event[at]
         newest = first_helper + helpers - 1
+        # An invocation follows every completion so far, and all of those reach the newest helper.
         if t > 0 and helpers > 0:
             source[edges], target[edges] = newest, t - 1
             edges += 1
             sealed = True
         elif t < 0:
+            # A completion must not join a helper that already leads to an invocation: it came after that invocation.
             if sealed:
                 if helpers > 0:
                     source[edges], target[edges] = newest, newest + 1
@@ -108,7 +111,7 @@ def fill_components(count, offset, following, component):  # type: ignore[no-unt
 
     An edge between components goes to the smaller number. This is Tarjan's algorithm (1972), O(V + E), as in components.py.
     """
-    # order: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
+    # discovered: discovery time, 0 if unvisited. low: the earliest discovery time on the stack that the vertex is known to
     # reach.
     order, low = np.zeros(count, np.int32), np.zeros(count, np.int32)
     at = offset[:-1].copy()  # the next edge to follow from each vertex
@@ -124,6 +127,7 @@ def fill_components(count, offset, following, component):  # type: ignore[no-unt
         stack_size, depth = stack_size + 1, depth + 1
         while depth:
             v = path[depth - 1]
+            # Follow v's next edge: descend into an unvisited vertex, or note a visited one that is still on the stack.
             if at[v] < offset[v + 1]:
                 w = following[at[v]]
                 at[v] += 1
@@ -135,6 +139,7 @@ def fill_components(count, offset, following, component):  # type: ignore[no-unt
                 elif component[w] < 0 and order[w] < low[v]:
                     low[v] = order[w]
                 continue
+            # All edges of v are done: return to its parent, which reaches whatever v reaches.
             depth -= 1
             if depth and low[v] < low[path[depth - 1]]:
                 low[path[depth - 1]] = low[v]

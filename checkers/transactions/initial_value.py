@@ -20,7 +20,10 @@ from splitbrain.harness.history.history import History
 
 
 class InitialValueOption:
-    """A mixin that gives a checker of register transactions the option `initial`."""
+    """A mixin that gives a checker of register transactions the option `initial`.
+
+    `starting` maps each option that describes the state at the start of the history to its description.
+    """
 
     starting: ClassVar[dict[str, str]] = {"initial": "what every key holds at the start (null)"}
     initial: Any = None

@@ -118,10 +118,11 @@ def select_mops_op(call: Call) -> tuple[Op, bool]:
 
 
 def find_missing_write(asked: Any, done: list[Any]) -> list[Any] | None:
-    """Return a write of the invocation (`asked`) that is missing from the completion, or None."""
+    """Return a write of the invocation that is missing from the completion, or None."""
     for at, mop in enumerate(asked if isinstance(asked, list) else ()):
         if type(mop) is not list or len(mop) != 3 or mop[0] == READ or mop[2] is None:  # null: the value is known only afterwards
             continue
+        # Look at the same position first, which avoids a scan in the usual case.
         if (at >= len(done) or done[at] != mop) and mop not in done:
             return mop
     return None
@@ -147,6 +148,7 @@ def _parse_txn(number: int, call: Call, parse_mops: MopParser) -> Txn:
 
 
 def _parse_list_mops(index: int, value: list[Any], outcome: str) -> Iterable[Mop]:
+    """Parse list micro-ops. A read of null is the empty list if the transaction is ok, and has an unknown result otherwise."""
     for mop in value:
         if not isinstance(mop, list | tuple) or len(mop) != 3 or mop[0] not in (APPEND, READ):
             raise HistoryError(

@@ -17,6 +17,7 @@ from splitbrain.harness.core.verdict import Anomaly, Verdict
 
 MAX_SHOWN = 8
 STRICT_SERIALIZABLE = "strict-serializable"
+# Anomaly type -> its position in reports. Smaller is more severe.
 SEVERITY = {
     type_: place
     for place, type_ in enumerate((
@@ -49,11 +50,14 @@ def build_verdict(
     """
     anomalies = list(anomalies)
     banned = prohibited(expected)
+    # A type violates the promised model if the table says so, or if one of its anomalies names that model itself.
     broken = {type_ for type_ in counts if type_ in banned} | {anomaly.type for anomaly in anomalies if expected in anomaly.rules_out}
     violated = ruled_out(counts).union(*(anomaly.rules_out for anomaly in anomalies))
+    # Report the violating types first, and the more severe ones first within each group.
     order = {type_: (type_ not in broken, SEVERITY.get(type_, len(SEVERITY)), type_) for type_ in counts}
     tolerated = sorted(frozenset(counts) - broken, key=order.__getitem__)
     holding = decided - violated
+    # The absence of anomalies is not enough: a decided model that holds must imply the promised one.
     valid: Any = False if broken else True if expected in implied(holding) else "unknown"
     reason = ""
     if valid == "unknown":

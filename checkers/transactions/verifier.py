@@ -1,6 +1,9 @@
 """Helpers for verifying that the edges of a witness form one cycle of the named type.
 
 The list and register verifiers check each edge by their own definitions and share these parts. No cycle search code is used here.
+
+An edge is a dict with "from" and "to" (transaction names), "kind" (one of `KINDS` in edges.py) and, if it was inferred by assuming an
+order, "by" ("process" or "realtime").
 """
 
 from __future__ import annotations

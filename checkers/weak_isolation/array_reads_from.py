@@ -55,9 +55,11 @@ class Reads(NamedTuple):
 class ArrayReadsFrom:
     """The reads-from relation of a history in columns.
 
+    n                       the number of transactions
     key, of                 per micro-op: its dense key number and its transaction
     final, external, wrong  per micro-op: whether it is a last write, an external read, or an internal read of a wrong value
     odd                     the micro-ops of the reads without exactly one writer
+    written                 (key, value) of each odd read -> the micro-ops that write it
     reads                   all other external reads
     """
 
@@ -80,6 +82,7 @@ class ArrayReadsFrom:
         (table, twice), (start, op, w_start, w_key) = run_both(self._index_writes, self._by_transaction, count)
         writer, found = np.empty(len(op), np.int64), (self.key, columns.value, columns.null, self.of, table, twice)
         run_in_parts(lambda begin, end: kernels.resolve_writers(op[begin:end], *found, writer[begin:end]), len(op))
+        # Take out the reads with no writer or several. Each transaction's offset drops by the number of those before it.
         odd = np.flatnonzero(writer <= kernels.AMBIGUOUS)
         self.odd = op[odd]
         self.written = self._writers_of_odd()
@@ -135,6 +138,7 @@ class ArrayReadsFrom:
         if not more:
             return op, writer, start
         op, writer = np.r_[op, [i for i, _ in more]], np.r_[writer, [t for _, t in more]]
+        # Restore the order by transaction and micro-op, and recompute the offsets.
         order = np.lexsort((op, self.of[op]))
         op, writer = op[order], writer[order]
         return op, writer, np.searchsorted(self.of[op], np.arange(self.n + 1))
@@ -176,6 +180,7 @@ class ArrayReadsFrom:
         *before, (_, key, _) = txns[involved.index(reader)].mops[: at + 1]
         own = next((mop.value for mop in reversed(before) if mop.kind == WRITE and mop.key == key), None)
         finding = Finding(type_, involved.index(reader), at, None if writer is None else involved.index(writer), own)
+        # The order only carries the transactions to the explanation, so none of their reads is checked again.
         return finding, BaseOrder(ReadsFrom(txns, lambda *_: False), True, False)
 
     def _build_ambiguous_read(self, i: int, writers: list[int]) -> tuple[AmbiguousRead, Sequence[Txn]]:

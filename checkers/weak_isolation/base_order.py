@@ -1,7 +1,8 @@
 """The base order: the part of the commit order that is known before any axiom is applied.
 
-It consists of session order, reads-from (reads_from.py) and the first transaction. causes.py computes reachability in it, and graph.py adds
-the edges that a level forces.
+It consists of session order (the order within each process), reads-from (reads_from.py) and the "first transaction": a history file may
+declare that its first transaction sets up the data and precedes all others. causes.py computes reachability in the base order, and graph.py
+adds the edges that a level's axiom forces.
 """
 
 from __future__ import annotations
@@ -18,8 +19,9 @@ SESSION, WR, FIRST, FORCED = "session", "wr", "first", "forced"
 class EdgeReason(NamedTuple):
     """The reason for an edge.
 
-    For reads-from or an axiom, `reader` and `at` identify the read. `by` is the position of the read that is the axiom's premise, or
-    NO_READ if the premise is session order or a causal path.
+    kind        SESSION, WR, FIRST (from the initial state or the first transaction) or FORCED (by the axiom)
+    reader, at  for WR and FORCED: the reading transaction, and the read's position among its micro-ops
+    by          for FORCED: the position of the read that is the axiom's premise, or NO_READ if that is session order or a causal path
     """
 
     kind: str
@@ -35,6 +37,7 @@ Edges = dict[tuple[int, int], EdgeReason]
 class BaseOrder:
     """The base order of a history.
 
+    reading   the reads-from relation, which also holds the transactions
     sessions  whether session order counts
     first     the number of the transaction that precedes all others, or INITIAL
     before    per transaction: the previous acknowledged one in its session, or INITIAL
@@ -56,6 +59,7 @@ class BaseOrder:
             self.place[txn.number] = (txn.process, length.get(txn.process, 0))
             if sessions:
                 self.before[txn.number] = newest.get(txn.process, INITIAL)
+            # A transaction with unknown outcome may take effect at any later time, so it precedes nothing in its session.
             if txn.outcome == OK:
                 newest[txn.process] = txn.number
                 length[txn.process] = length.get(txn.process, 0) + 1

@@ -52,6 +52,7 @@ def find_latest_causes(order: BaseOrder) -> Iterator[tuple[int, Read, int]]:
     for keys in _batch_keys(writers, readers):
         chosen = sorted({number for key in keys for number in writers[key]}, key=place.__getitem__)
         bit = {number: at for at, number in enumerate(chosen)}
+        # Only the stretch from the batch's first writer to its last reader can carry a path between them.
         last = max(place[readers[key][-1][0]] for key in keys)
         reaching = _propagate_bits(order, sorted_txns[place[chosen[0]] : last + 1], bit)
         for key in keys:
@@ -59,6 +60,8 @@ def find_latest_causes(order: BaseOrder) -> Iterator[tuple[int, Read, int]]:
             for reader, read in readers[key]:
                 own = 1 << bit[read.writer] if read.writer != INITIAL else 0
                 remaining = reaching.get(reader, 0) & mask & ~own
+                # Bits are in topological order, so the highest one reaches none of the others. Report it, and drop all that
+                # reach it.
                 while remaining:
                     top = chosen[remaining.bit_length() - 1]
                     yield reader, read, top
@@ -95,7 +98,7 @@ def _propagate_bits(order: BaseOrder, sorted_txns: Sequence[int], bit: dict[int,
 
 
 def reaching_bits(order: BaseOrder, bit: dict[int, int]) -> dict[int, int]:
-    """Map each transaction to the bits of the transactions in `bit` that reach it."""
+    """Map each transaction to the bits of the transactions that reach it. `bit_of` gives the bit of each one of interest."""
     sorted_txns = sort_topologically(order)
     assert sorted_txns is not None, "the caller checked that the base has no cycle"
     return _propagate_bits(order, sorted_txns, bit)

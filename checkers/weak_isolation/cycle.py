@@ -32,7 +32,7 @@ def find_cyclic_parts(edges: Edges, count: int) -> list[list[int]]:
 
 
 def find_shortest_cycle(order: BaseOrder, level: Level, part: Sequence[int], few: Edges) -> list[Step]:
-    """Return a cycle with the fewest steps in the component `part`, preferring the earliest start. `few` is the minimal edge set."""
+    """Return a cycle with the fewest steps in the component, preferring the earliest start. `minimal_edges` are from graph.py."""
     members = set(part)
     edges: Edges = {}
     if len(part) <= MAX_EXHAUSTIVE_SIZE:
@@ -56,7 +56,7 @@ def find_shortest_cycle(order: BaseOrder, level: Level, part: Sequence[int], few
 
 
 def _cycle_through(start: int, following: dict[int, list[int]], longest: int) -> list[int]:
-    """Return the vertices of a shortest cycle through `start` with at most `longest` steps, or an empty list."""
+    """Return the vertices of a shortest cycle through `start` with at most `max_steps` steps, or an empty list."""
     parent: dict[int, int] = {}
     waiting, steps = [start], 0
     while waiting and steps < longest:
@@ -97,6 +97,7 @@ def _all_edges(order: BaseOrder, level: Level, part: Sequence[int]) -> Iterator[
 
 
 def _read_committed_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
+    """Yield t2 -> t1 wherever a transaction read from t2, and later read from t1 a key that t2 also writes."""
     for txn in order.members:
         for earlier, later in combinations(order.reading.reads[txn.number], 2):
             if earlier.writer in members and later.writer in members and order.writes(earlier.writer, later.key):
@@ -104,6 +105,7 @@ def _read_committed_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]
 
 
 def _read_atomic_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
+    """Yield t2 -> t1 wherever a transaction read from t1 a key that t2 also writes, and read from t2 or follows it in a session."""
     writers = _writers_by_key(order, sorted(members))
     for txn in order.members:
         reads = order.reading.reads[txn.number]
@@ -118,6 +120,7 @@ def _read_atomic_edges(order: BaseOrder, members: set[int]) -> Iterator[Step]:
 
 
 def _causal_edges(order: BaseOrder, part: Sequence[int]) -> Iterator[Step]:
+    """Yield t2 -> t1 wherever a transaction read from t1 a key that t2 also writes, and t2 reaches that transaction."""
     writers = _writers_by_key(order, part)
     bit = {number: at for at, number in enumerate(number for number in part if number != INITIAL)}
     reaching = reaching_bits(order, bit)

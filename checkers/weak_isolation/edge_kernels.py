@@ -1,19 +1,20 @@
 """Kernels for fast.py that compute the edges that a level forces, and test them for cycles.
 
 A million transactions have some ten million edges, which take a minute in plain Python and a second or two compiled. The rules are those of
-graph.py and causes.py, which explain why these edges suffice. Transactions are numbered session by session, and all are ok or failed. A
-negative writer is the initial state.
+graph.py and causes.py, which explain why these edges suffice. A "cause" of a read is a writer of its key that reaches the reader through
+session order and reads-from. Transactions are numbered session by session, and all are ok or failed. A negative writer is the initial
+state.
 
-r_start            the reads of transaction t are r_start[t] to r_start[t + 1] - 1
-r_key, r_writer    per read: its key and the transaction that it read from
-w_start, w_key     in the same layout: the keys that each transaction writes, ascending
-k_start, k_writer  in the same layout: the writers of each key, ascending
-chain, place       per transaction: its session, and its position among the committed transactions there
-before             per transaction: the previous committed one in its session, or -1
-line, rank         a topological order of session order and reads-from, and its inverse
-edges              rows of (before, after, the read that forces the edge, the read that is its premise or -1)
+    r_start                 the reads of transaction t are r_start[t] to r_start[t + 1] - 1
+    r_key, r_writer         per read: its key and the transaction that it read from
+    w_start, w_key          in the same layout: the keys that each transaction writes, ascending
+    k_start, k_writer       in the same layout: the writers of each key, ascending
+    session, session_pos    per transaction: its session, and its position among the committed transactions there
+    session_prev            per transaction: the previous committed one in its session, or -1
+    topo_order, topo_rank   a topological order of session order and reads-from, and its inverse
+    edges                   rows of (from, to, the read that forces the edge, the read that is its premise or -1)
 
-Scratch arrays such as `read_by` are stamped with the current transaction, so they never need clearing.
+Per-key scratch arrays are valid only where `last_reader` holds the current transaction, so they never need clearing.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ def read_committed_edges(low, high, r_start, r_key, r_writer, w_start, w_key, ke
     read_by = np.full(keys, -1, np.int64)
     following = np.empty(keys, np.int64)  # per key: its next read after the current one, in the backward pass
     first = np.empty(len(r_start), np.int32)  # per writer: the transaction's first read from it
-    distinct = np.empty(keys, np.int64)  # the `found` keys that are read later in the transaction
+    distinct = np.empty(keys, np.int64)  # the keys that are read later in the transaction
     for t in range(low, high):
         begin, end = r_start[t], r_start[t + 1]
         if end - begin < 2:
@@ -74,6 +75,7 @@ def read_committed_edges(low, high, r_start, r_key, r_writer, w_start, w_key, ke
         for r in range(end - 1, begin - 1, -1):
             if r_writer[r] >= 0:
                 first[r_writer[r]] = r
+        # Walk the reads backwards, so that the next read of every key is known at each step.
         found = 0
         for r in range(end - 1, begin - 1, -1):
             k, writer = r_key[r], r_writer[r]
@@ -110,7 +112,7 @@ def read_atomic_edges(chain, r_start, r_key, r_writer, w_start, w_key, keys, ses
     """
     edges, count = np.empty((1 << 16, 4), np.int32), 0
     n = len(r_start) - 1
-    owner = np.full(keys, -1, np.int64)  # per key: the session that wrote it last; `newest` is that writer
+    owner = np.full(keys, -1, np.int64)  # per key: the session that wrote it last; `last_writer` is that writer
     newest = np.empty(keys, np.int64)
     read_by = np.full(keys, -1, np.int64)
     at = np.empty(keys, np.int64)  # per key: the current transaction's first read of it
@@ -126,6 +128,8 @@ def read_atomic_edges(chain, r_start, r_key, r_writer, w_start, w_key, keys, ses
                 edges = _ensure_capacity(edges, count)
                 edges[count] = newest[k], writer, r, -1
                 count += 1
+            # Remember the first read of each key. A later read of it from another writer forces each of the two writers
+            # before the other.
             if read_by[k] != t:
                 read_by[k], at[k] = t, r
                 distinct[found] = k
@@ -143,6 +147,7 @@ def read_atomic_edges(chain, r_start, r_key, r_writer, w_start, w_key, keys, ses
                 if writer < 0 or done[writer] == t:
                     continue
                 done[writer] = t
+                # Intersect the writer's keys with the keys read, by scanning the smaller set.
                 by_writes = w_start[writer + 1] - w_start[writer] <= found
                 for j in range(w_start[writer + 1] - w_start[writer] if by_writes else found):
                     x = w_key[w_start[writer] + j] if by_writes else distinct[j]
@@ -150,6 +155,7 @@ def read_atomic_edges(chain, r_start, r_key, r_writer, w_start, w_key, keys, ses
                         edges = _ensure_capacity(edges, count)
                         edges[count] = writer, r_writer[at[x]], at[x], r
                         count += 1
+        # Record t's writes last, so that its own reads saw only earlier transactions of the session.
         for w in range(w_start[t], w_start[t + 1]):
             owner[w_key[w]], newest[w_key[w]] = chain[t], t
     return edges[:count]
@@ -187,7 +193,7 @@ def build_adjacency(n, source, target):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def fill_topological_order(n, source, target, line):  # type: ignore[no-untyped-def]
-    """Write a topological order of the n vertices to `line` and return its length, which is less than n if there is a cycle."""
+    """Write a topological order of the n vertices to `topo_order` and return its length, which is less than n if there is a cycle."""
     waiting = np.zeros(n, np.int32)
     for e in range(len(source)):
         waiting[target[e]] += 1
@@ -212,6 +218,8 @@ def fill_topological_order(n, source, target, line):  # type: ignore[no-untyped-
 def fill_vector_clocks(line, chain, place, before, r_start, r_writer, clock):  # type: ignore[no-untyped-def]
     """Compute vector clocks: clock[t, s] is how many transactions of session s reach t. They always form a prefix of the session."""
     for t in line:
+        # In topological order, all predecessors are final. Take the maximum of their clocks, counting each predecessor
+        # itself.
         row = clock[t]
         if before[t] >= 0:
             for s in range(len(row)):
@@ -230,6 +238,7 @@ def fill_vector_clocks(line, chain, place, before, r_start, r_writer, clock):  #
 @njit(cache=True, nogil=True)
 def fill_key_writers(w_start, w_key, keys, k_start, k_writer):  # type: ignore[no-untyped-def]
     """Fill `k_start` and `k_writer` with the writers of each key, ascending."""
+    # A counting sort, with the same shifted offsets as in `build_adjacency`.
     for w in range(len(w_key)):
         k_start[w_key[w] + 2] += 1
     for k in range(keys):
@@ -283,12 +292,13 @@ def causal_edges_by_clocks(chain, place, session_end, r_start, r_key, r_writer, 
 
 @njit(cache=True, nogil=True)
 def assign_batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans):  # type: ignore[no-untyped-def]
-    """Group the keys into batches that have about `width` writers and are used at the same time. Return the number of batches.
+    """Group the keys into batches that have about `writers_per_batch` writers and are used at the same time. Return their number.
 
     Fill `batch` with each key's batch, or -1 if the key does not matter. Fill `spans` with each batch's first rank, last rank and number of
     writers.
     """
     keys = len(batch)
+    # A key matters from its first write to its last read, in topological order.
     first, last = np.full(keys, len(rank), np.int64), np.full(keys, -1, np.int64)
     for k in range(keys):
         for w in range(k_start[k], k_start[k + 1]):
@@ -297,6 +307,7 @@ def assign_batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans)
         for r in range(r_start[t], r_start[t + 1]):
             last[r_key[r]] = max(last[r_key[r]], rank[t])
     count = -1
+    # Taking the keys by first write keeps each batch's range of ranks short.
     for k in np.argsort(first):
         batch[k] = -1
         if last[k] < first[k]:  # not written, not read, or read only before it is written
@@ -312,10 +323,11 @@ def assign_batches(rank, r_start, r_key, k_start, k_writer, width, batch, spans)
 
 @njit(cache=True, nogil=True)
 def _add_batch_edges(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, here, low, high, words, edges, count):  # type: ignore[no-untyped-def]
-    """Add the edges of batch `here`, by computing which of its writers reach each transaction of rank `low` to `high`."""
+    """Add the edges of one batch, by computing which of its writers reach each transaction of rank `low` to `high`."""
     reach = np.zeros((high - low + 1, words), np.uint64)  # per rank - low: the bits of the writers that reach it
     bit = np.full(high - low + 1, -1, np.int64)  # per rank - low: its bit if it is a writer; `writer_at` is the inverse
     writer_at = np.empty(64 * words, np.int64)
+    # Give each writer of the batch a bit, in topological order.
     bits = 0
     one = np.uint64(1)
     for at in range(low, high + 1):
@@ -325,6 +337,7 @@ def _add_batch_edges(line, rank, before, sessions, r_start, r_key, r_writer, w_s
                 bit[at - low], writer_at[bits] = bits, t
                 bits += 1
                 break
+    # One pass in topological order: collect the bits that reach each transaction, then find the causes of its reads.
     remaining = np.empty(words, np.uint64)
     for at in range(low, high + 1):
         t = line[at]
@@ -332,6 +345,7 @@ def _add_batch_edges(line, rank, before, sessions, r_start, r_key, r_writer, w_s
         # The extra first iteration stands for the session predecessor.
         for r in range(r_start[t] - 1, r_start[t + 1]):
             step = r_writer[r] if r >= r_start[t] else before[t] if sessions else -1
+            # A predecessor below `low` comes before all writers of the batch, so it carries no bits.
             if step >= 0 and rank[step] >= low:
                 source = rank[step] - low
                 for j in range(words):
@@ -367,7 +381,7 @@ def _add_batch_edges(line, rank, before, sessions, r_start, r_key, r_writer, w_s
 def causal_edges_by_bitsets(line, rank, before, sessions, r_start, r_key, r_writer, w_start, w_key, batch, spans):  # type: ignore[no-untyped-def]
     """Return the edges that causal consistency forces, using bit sets instead of vector clocks.
 
-    Only the latest writers that reach each reader get an edge. With `sessions`, paths may use session order.
+    Only the latest writers that reach each reader get an edge. With `with_sessions`, paths may use session order.
     """
     edges, count = np.empty((1 << 12, 4), np.int32), 0
     for here in range(len(spans)):
@@ -382,8 +396,8 @@ def causal_edges_by_bitsets(line, rank, before, sessions, r_start, r_key, r_writ
 def search_shortest_path(source, goal, head, beside, inside, jumps, chain, session_end, lowest, came, waiting):  # type: ignore[no-untyped-def]
     """Search breadth first from `source` to `goal` over the vertices marked `inside`.
 
-    `came` must be all -1, and receives each vertex's predecessor. With `jumps`, any distance within a session is one step. lowest[s] starts
-    as the end of session s; everything from there on has been reached, so each session is scanned once.
+    `parent` must be all -1, and receives each vertex's predecessor. With `session_jumps`, any distance within a session is one step.
+    scanned_from[s] starts as the end of session s. Everything from there on has been reached, so each session is scanned once.
     """
     came[source] = source
     waiting[0] = source

@@ -117,6 +117,7 @@ def _build_witness_edge(txn_names: _TxnNames, level: Level, source: int, target:
 
 
 def _premise_path(txn_names: _TxnNames, level: Level, source: int, reader: int) -> list[int]:
+    """Return the transactions through which `source` reaches the reader, including both."""
     direct = level < Level.CAUSAL or txn_names.order.precedes(source, reader)
     return [source, reader] if direct else find_causal_path(txn_names.order, source, reader)
 

@@ -93,7 +93,15 @@ def compile_all() -> None:
 
 
 class _Analysis:
-    """The analysis of one history. The "base" is session order plus reads-from; `line` is a topological order of it."""
+    """The analysis of one history. The "base" is session order plus reads-from.
+
+    n         the number of transactions; as a vertex, it stands for the initial state
+    wanted    the level that the caller needs decided
+    resolved  the reads-from relation; `reads` are its reads, and `of` the transaction of each micro-op
+    first     the transaction that precedes all others, or INITIAL
+    line      a topological order of the base, set before causal consistency is checked
+    violated  a cache: (level, whether session order counts) -> the level's edges if they form a cycle, else None
+    """
 
     def __init__(self, columns: SessionColumns, first: bool, wanted: Level) -> None:
         self.columns, self.n, self.wanted = columns, len(columns.ok), wanted
@@ -106,12 +114,15 @@ class _Analysis:
         import numpy as np
 
         ok = self.columns.ok
+        # Transactions are stored session by session, so a running count of the boundaries numbers the sessions.
         starts = np.flatnonzero(np.r_[True, self.columns.session[1:] != self.columns.session[:-1]])
         chain = np.zeros(self.n, np.int64)
         chain[starts[1:]] = 1
         chain = np.cumsum(chain)
+        # Count the committed transactions before each one, and subtract the count at the start of its session.
         counted: Ints = np.cumsum(ok) - ok
         place: Ints = counted - counted[starts][chain]
+        # The latest committed transaction before each one is its predecessor, unless it belongs to an earlier session.
         newest = np.maximum.accumulate(np.where(ok, np.arange(self.n), -1))
         before = np.r_[np.int64(-1), newest[:-1]]
         before[(before < starts[chain]) | ~ok] = -1
@@ -126,6 +137,7 @@ class _Analysis:
         return LevelResult(figures, seen, counts, shown, unclear, self._find_cycles(upto), upto)
 
     def _find_cycles(self, upto: Level) -> list[Cycles]:
+        # The common case first: if the strongest level holds with session order, nothing is violated.
         if upto < Level.CAUSAL:  # these edges need no order of the base
             if self._violating_edges(upto, sessions=True) is None:
                 return []
@@ -158,6 +170,7 @@ class _Analysis:
         from splitbrain.checkers.weak_isolation.edge_kernels import fill_base_edges
 
         source, target = (np.empty(len(self.reads.writer) + self.n + 1, np.int32) for _ in range(2))
+        # Without sessions the slice is empty, so no session edges are written.
         count = fill_base_edges(self.reads.op, self.reads.writer, self.of, self.session_order.before[: self.n * sessions], source, target)
         return source[:count], target[:count]
 
@@ -201,6 +214,8 @@ class _Analysis:
         k_start, k_writer = np.zeros(reads.keys + 2, np.int64), np.empty(len(reads.w_key), np.int64)
         kernels.fill_key_writers(reads.w_start, reads.w_key, reads.keys, k_start, k_writer)
         by_read = (reads.start, reads.key, reads.writer)
+        # Vector clocks need an entry per transaction and session. If that is too much, or sessions do not count, use bit
+        # sets.
         if sessions and self.n * len(session_order.session_end) <= MAX_CLOCK_ENTRIES:
             clock = np.zeros((self.n, len(session_order.session_end)), np.int32)
             kernels.fill_vector_clocks(
@@ -226,6 +241,7 @@ class _Analysis:
         )
 
     def _rank(self) -> Ints:
+        """Return each transaction's position in the topological order of the base."""
         import numpy as np
 
         rank = np.empty(self.n, np.int64)
@@ -268,7 +284,9 @@ class _Analysis:
         return bool(kernels.fill_topological_order(self.n + 1, source, target, np.empty(self.n + 1, np.int64)) <= self.n)
 
     def _find_weakest_violation(self, levels: Iterable[Level], sessions: bool) -> Cycles | None:
+        """Return the cycles of the first of these levels that is violated, or None."""
         for level in levels:
+            # The base has a cycle only with session order, so no topological order is stored yet. Compute one without it.
             if level == Level.CAUSAL and not sessions and self._sort_base(sessions=True) is None:
                 line = self._sort_base(sessions=False)
                 assert line is not None, "a cycle of the base is found first"
@@ -285,6 +303,7 @@ class _Analysis:
         if (level, sessions) not in self.violated:
             if not sessions and level < Level.CAUSAL and self._violating_edges(level, True) is None:
                 return None
+            # The edges that read committed forces do not depend on session order, so they can be reused.
             edges = self.violated[level, True] if not sessions and level <= Level.READ_COMMITTED else None
             edges = self._forced_edges(level, sessions) if edges is None else edges
             self.violated[level, sessions] = edges if self._has_cycle(edges, sessions) else None
@@ -312,6 +331,7 @@ class _Analysis:
         import numpy as np
 
         forced = np.where(edges[:, :2] < 0, self.n, edges[:, :2])
+        # Without forced edges the cycle is in the base. Session order alone has none, so it contains a reads-from edge.
         if not len(forced):
             known = np.flatnonzero(self.reads.writer >= 0)
             forced = np.stack([self.reads.writer[known], self.of[self.reads.op[known]]], axis=1)
@@ -350,6 +370,8 @@ class _Analysis:
         near[list(involved)] = True
         base = kernels.build_adjacency(self.n + 1, *self._base_edges(sessions)) if level == Level.CAUSAL else None
         committed = np.r_[self.columns.ok, False]
+        # To derive a forced edge again, the plain rules need its reader and, for causal consistency, the path to that
+        # reader.
         for before, after, read, _ in edges[near[edges[:, 0]]].tolist():
             if next_on_cycle.get(before) == (after if after >= 0 else self.n):
                 del next_on_cycle[before]  # one reason per edge is enough
@@ -359,6 +381,7 @@ class _Analysis:
                     involved.update(self._find_path(before, reader, base, committed, sessions))
         if self.first >= 0:
             involved.add(self.first)
+        # Treat these transactions as a small history. Reads from outside it are left out, or they would look unexplained.
         numbers = sorted(involved)
         txns = [self.resolved.txn(number, t) for number, t in enumerate(numbers)]
         known = self._reads_among(numbers, involved)

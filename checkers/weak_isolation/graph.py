@@ -72,6 +72,7 @@ def _read_committed_edges(order: BaseOrder) -> ForcedEdges:
         for key_reads in by_key.values():
             for earlier, later in pairwise(key_reads):
                 yield earlier.writer, later.writer, EdgeReason(FORCED, txn.number, later.at, earlier.at)
+        # Only the next read of a key needs an edge from t2. Later reads of it follow through the edges above.
         first: dict[int, int] = {}
         for read in reads:
             first.setdefault(read.writer, read.at)
@@ -94,6 +95,7 @@ def _read_atomic_edges(order: BaseOrder) -> ForcedEdges:
         yield from _missed_first_edges(order, txn, reads)
         if len(reads) > 1:
             by_key = _group_by_key(reads)
+            # Going in reverse leaves each writer with the position of the first read from it.
             for writer, by in {read.writer: read.at for read in reversed(reads)}.items():
                 for key in _common_keys(last[writer], by_key) if writer != INITIAL else ():
                     for read in by_key[key]:

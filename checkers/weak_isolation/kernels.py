@@ -1,12 +1,14 @@
 """Kernels for array_reads_from.py that find the write that each read saw, by the rules of reads_from.py.
 
 A million transactions have some millions of reads, which take half a minute in plain Python and half a second compiled. Transactions are
-numbered session by session, and all are ok or failed.
+numbered session by session, and all are ok or failed. A read is external if its own transaction had not written the key, and internal
+otherwise.
 
-ok, start, size          per transaction: whether it committed, its first micro-op, and how many it has
-write, key, value, null  per micro-op: whether it is a write, its key, its value, and whether that is null
-of                       per micro-op: its transaction
-table                    a hash table with linear probing from (key, value) to a final write's micro-op; -1 marks a free slot
+    ok, txn_first_mop, txn_mop_count       per transaction: whether it committed, and its range of micro-ops
+    is_write, mop_key, mop_value, is_null  per micro-op
+    mop_txn                                per micro-op: its transaction
+    is_final                               per micro-op: whether it is its transaction's last write to the key
+    table                                  a hash table with linear probing from (key, value) to a final write; -1 marks a free slot
 """
 
 from __future__ import annotations
@@ -27,7 +29,7 @@ def _hash(one, other, mask):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def number_keys(key, number):  # type: ignore[no-untyped-def]
-    """Fill `number` with dense key numbers in order of first appearance, and return the number of keys."""
+    """Fill `dense_key` with dense key numbers in order of first appearance, and return the number of keys."""
     table = np.full(1 << 12, -1, np.int64)
     known = np.empty(1 << 11, np.int64)
     count = 0
@@ -55,11 +57,11 @@ def number_keys(key, number):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def classify_mops(ok, start, size, write, key, keys, value, null, of, final, external, wrong):  # type: ignore[no-untyped-def]
-    """Fill `of`, and mark each micro-op that is a `final` write to its key, an `external` read, or a `wrong` internal read.
+    """Fill `mop_txn`, and mark the final writes, the external reads, and the internal reads that returned a wrong value.
 
     The micro-ops of failed transactions are not marked.
     """
-    written_by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `last` is that micro-op
+    written_by = np.full(keys, -1, np.int64)  # per key: the last transaction that wrote it; `latest_write` is that micro-op
     last = np.empty(keys, np.int64)
     for t in range(len(ok)):
         for i in range(start[t], start[t] + size[t]):
@@ -90,7 +92,7 @@ def _find_slot(table, key, value, i):  # type: ignore[no-untyped-def]
 
 @njit(cache=True, nogil=True)
 def index_writes(final, key, value, table, twice):  # type: ignore[no-untyped-def]
-    """Insert the micro-ops listed in `final` into the table, and mark in `twice` each entry whose key and value are written again."""
+    """Insert the micro-ops `final_writes` into the table, and mark in `is_rewritten` each entry whose key and value are written again."""
     for i in final:
         slot = _find_slot(table, key, value, i)
         if table[slot] >= 0:
@@ -107,6 +109,7 @@ def resolve_writers(reads, key, value, null, of, table, twice, r_writer):  # typ
         if not null[i]:
             found = table[_find_slot(table, key, value, i)]
             writer = UNEXPLAINED if found < 0 else AMBIGUOUS if twice[found] else of[found]
+            # An external read cannot have seen its own transaction's later write.
             if writer == of[i]:
                 writer = UNEXPLAINED
         r_writer[r] = writer
@@ -119,6 +122,7 @@ def fill_external_reads(start, size, external, r_start, r_op):  # type: ignore[n
     for t in range(len(start)):
         r_start[t] = count
         for i in range(start[t], start[t] + size[t]):
+            # Always store, but advance only for an external read. This avoids a branch, and is why a spare entry is needed.
             r_op[count] = i
             count += external[i]
     r_start[len(start)] = count

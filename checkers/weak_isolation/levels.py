@@ -84,6 +84,7 @@ def check_levels(txns: Sequence[Txn], level: Level = Level.CAUSAL, *, sessions: 
 
 
 def _find_cycles(order: BaseOrder, upto: Level) -> list[Cycles]:
+    """Return the weakest violation that needs no session order, and any still weaker level that is violated with session order."""
     if _satisfies(order, upto):
         return []
     without_sessions = _find_weakest_violation(BaseOrder(order.reading, False, order.first != INITIAL), upto, "")

@@ -31,8 +31,11 @@ class Read(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """An unexplained read. `writer` is a transaction that wrote the value but cannot explain it; `own` is what an internal read should
-    return.
+    """An unexplained read.
+
+    reader, at  the reading transaction, and the read's position among its micro-ops
+    writer      a transaction that wrote the value but cannot explain the read, if there is one
+    own         for an internal read: the value that it should have returned
     """
 
     type: str
@@ -43,7 +46,7 @@ class Finding(NamedTuple):
 
 
 class AmbiguousRead(NamedTuple):
-    """A read of a value that several transactions may have written."""
+    """A read of a value that several transactions may have written. `at` is its position among the reader's micro-ops."""
 
     reader: int
     at: int
@@ -62,7 +65,7 @@ class ReadsFrom:
     """
 
     def __init__(self, txns: Sequence[Txn], counts: Callable[[int, int], bool] | None = None) -> None:
-        """`counts(number, position)` selects the reads to check, for use when `txns` is only part of a history. The default is all."""
+        """`should_check(number, position)` selects the reads to check if `txns` is only part of a history. The default is all."""
         self.txns = txns
         self._counts = counts
         self.findings: list[Finding] = []

@@ -69,13 +69,24 @@ def _is_external_read(txn: _Txn, at: int) -> bool:
 
 
 class _EdgeVerifier:
-    """Verifies the edges of a cycle for one level. Afterwards, `used_session` says whether an edge or premise needed session order."""
+    """Verifies the edges of a cycle for one level.
+
+    quoted_txns   the witness's transactions by name
+    level         1 read committed, 2 read atomic, 3 causal; 0 allows no edge that an axiom forces
+    first         whether the history's first transaction precedes all others
+    used_session  afterwards: whether an edge or premise needed session order
+    """
 
     def __init__(self, txns: list[_Txn], cast: dict[str, _Txn], level: int, first: bool) -> None:
         self.txns, self.cast, self.level, self.first = txns, cast, level, first
         self.used_session = False
 
     def verify_edge(self, edge: dict[str, Any]) -> bool:
+        """Verify one edge, a dict with "from", "to" and "kind".
+
+        Edges of kind "wr" and "forced" also name a read, by "reader", "at" (its position), "key" and "value". A forced edge gives its
+        premise either as "by", the position of another read, or as "path", the names of the transactions that lead to the reader.
+        """
         if edge["kind"] in ("session", "first"):
             return self.verify_step(edge["from"], edge["to"], reads=False)
         reader = self.cast.get(edge.get("reader", ""))
@@ -86,12 +97,14 @@ class _EdgeVerifier:
             return False
         if edge["kind"] == "wr":
             return reader is self.cast[edge["to"]] and self.read_from(reader, edge["at"], edge["from"])
+        # A forced edge: its source wrote the key, the reader saw its target's version, and the premise holds.
         before = self.cast.get(edge["from"])
         if before is None or before is reader or not self.is_committed(before) or not _writes(before, key):
             return False
         return edge["from"] != edge["to"] and self.read_from(reader, edge["at"], edge["to"]) and self.verify_premise(edge, before, reader)
 
     def verify_premise(self, edge: dict[str, Any], before: _Txn, reader: _Txn) -> bool:
+        """Verify that the level's premise (graph.py) holds between the edge's source and the reader."""
         if "by" in edge:
             early_enough = self.level == 2 or (self.level == 1 and edge["by"] < edge["at"])
             return early_enough and _is_external_read(reader, edge["by"]) and self.read_from(reader, edge["by"], edge["from"])
